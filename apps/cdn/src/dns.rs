@@ -2,9 +2,11 @@
 //!
 //! - `zone.rs`: builds the reply to a query, without I/O.
 //! - `steering.rs`: chooses the edges, without I/O.
+//! - `records.rs`: a site's fixed records.
 
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
 pub(crate) mod fuzz;
+mod records;
 mod steering;
 mod zone;
 
@@ -29,9 +31,12 @@ use tokio::{
     time::timeout,
 };
 
-use self::zone::{Transport, Zones};
+use self::{
+    records::is_within,
+    zone::{Transport, Zones},
+};
 use crate::{
-    edge::{Edge, EdgeStatus, Place},
+    edge::{DnsRecord, Edge, EdgeStatus, Place},
     rate_limit::ClientLimiter,
 };
 
@@ -43,8 +48,12 @@ const MAX_CONNECTIONS: usize = 256;
 /// Maximum size of a query, in bytes.
 const MAX_QUERY: usize = 4096;
 
-/// The names that a [`NameServer`] answers for, in lower case, and the site of each.
+/// The names that a [`NameServer`] answers for, in lower case, and the site of each. A wildcard such
+/// as `*.example.org` stands for the names below `example.org`.
 pub type Names = BTreeMap<String, Edge>;
+
+/// Returns the answers to the DNS-01 challenges for a domain.
+type Challenges = Arc<dyn Fn(&str) -> Vec<String> + Send + Sync>;
 
 /// An error setting up a [`NameServer`].
 #[derive(Debug, thiserror::Error)]
@@ -71,13 +80,16 @@ pub enum DnsError {
 /// the narrowest network containing the client, then those nearest to the client's
 /// [location](Self::places), and otherwise returns all edges. Farther edges are omitted, because
 /// resolvers shuffle the records of an answer. If no edge is ready, it answers with the draining
-/// edges.
+/// edges that are able to serve. If none is able, it answers with all that might serve something.
+///
+/// It also serves each site's [fixed records](Edge::add_dns_record).
 #[derive(Clone)]
 pub struct NameServer {
     names: watch::Receiver<Names>,
     servers: Vec<Name>,
     places: Option<Arc<Reader<Vec<u8>>>>,
     limiter: Arc<ClientLimiter>,
+    challenges: Challenges,
 }
 
 impl fmt::Debug for NameServer {
@@ -93,7 +105,14 @@ impl NameServer {
     /// Creates a server for names that may change while it runs.
     pub fn new(names: watch::Receiver<Names>) -> Self {
         let limiter = Arc::new(ClientLimiter::new(RATE));
-        Self { names, servers: Vec::new(), places: None, limiter }
+        let challenges = Arc::new(|_: &str| Vec::new());
+        Self { names, servers: Vec::new(), places: None, limiter, challenges }
+    }
+
+    /// Serves what `lookup` returns for a domain as the `TXT` records of `_acme-challenge.DOMAIN`.
+    #[cfg(feature = "hosting")]
+    pub(crate) fn challenges(self, lookup: Challenges) -> Self {
+        Self { challenges: lookup, ..self }
     }
 
     /// Sets the `NS` records: the names of the servers to which the names are delegated.
@@ -188,9 +207,34 @@ fn network(sender: SocketAddr) -> IpAddr {
     IpNet::new_assert(address, if address.is_ipv4() { 24 } else { 56 }).network()
 }
 
+impl NameServer {
+    /// Returns the sites whose zones contain a name, the closest first.
+    fn sites_around(&self, name: &str) -> Vec<Edge> {
+        let names = self.names.borrow();
+        let zones = zone::ancestors(name).flat_map(|zone| [zone.to_owned(), format!("*.{zone}")]);
+        zones.filter_map(|zone| names.get(&zone).cloned()).collect()
+    }
+}
+
 impl Zones for NameServer {
     fn edges(&self, name: &str) -> Option<Vec<EdgeStatus>> {
-        self.names.borrow().get(name).map(Edge::roster)
+        let edge = self.names.borrow().get(name).cloned()?;
+        Some(edge.roster_for(name))
+    }
+
+    fn records(&self, name: &str) -> Vec<DnsRecord> {
+        let sites = self.sites_around(name);
+        let mut all = sites.iter().map(|site| site.dns_records_of(name));
+        all.find(|records| !records.is_empty()).unwrap_or_default()
+    }
+
+    fn challenges(&self, domain: &str) -> Vec<String> {
+        (self.challenges)(domain)
+    }
+
+    fn has_names_within(&self, name: &str) -> bool {
+        let has_site = self.names.borrow().keys().any(|known| is_within(known, name));
+        has_site || self.sites_around(name).iter().any(|site| site.has_dns_records_within(name))
     }
 
     fn servers(&self) -> &[Name] {

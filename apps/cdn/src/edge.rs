@@ -2,29 +2,41 @@
 //!
 //! - `state.rs`, `settings.rs`, `purging.rs`: the replicated site settings, and changes to them.
 //! - `path_rules.rs`, `rule_changes.rs`: the site's rules.
+//! - `following.rs`, `dns_records.rs`: receiving the settings, and the DNS records among them.
 //! - `origin.rs`: request handling before and after the cache.
 //! - `claims.rs`, `sharing.rs`: fetching responses from other edges.
 //! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that edges exchange every second.
+//! - `known_edges.rs`: the other edges, as far as a restart or a ticket needs them.
+//! - `readiness.rs`, `status.rs`, `checks.rs`: whether each edge is able to serve.
+//! - `publishing.rs`, `copies.rs`: a published folder, and the edges' copies of it.
 //! - `partners.rs`: read-only edges.
 //! - `hosts.rs`: the calls that carry certificates.
 //! - `warming.rs`: prefetching pages before clients request them.
 
+mod checks;
 mod claims;
+mod copies;
+mod dns_records;
 mod error;
+mod following;
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
 pub(crate) mod fuzz;
 #[cfg(feature = "hosting")]
 mod hosts;
+mod known_edges;
 mod origin;
 mod partners;
 mod path_rules;
 mod peers;
+mod publishing;
 mod purging;
+mod readiness;
 mod roster;
 mod rule_changes;
 mod settings;
 mod sharing;
 mod state;
+mod status;
 mod warming;
 mod writes;
 
@@ -47,23 +59,29 @@ use tracing::Instrument as _;
 
 #[cfg(feature = "hosting")]
 pub(crate) use self::hosts::{HOST_TIMEOUT, HostCall, NoReply, Role};
+#[cfg(feature = "hosting")]
+pub(crate) use self::readiness::{NameState, NameStates};
+use self::{
+    checks::Checks,
+    origin::{OwnOrigin, SiteOrigin},
+    path_rules::{Rates, RuleSet},
+    sharing::Links,
+    state::{Record, State},
+};
 pub use self::{
+    dns_records::DnsRecord,
     error::EdgeError,
     origin::EdgeLayer,
     partners::PartnerTicket,
     path_rules::{Conditions, PathRule, RuleOutcome, RuleVerdict, Visit},
+    publishing::{PublishOptions, PublishProgress, Published},
     purging::ChangeReport,
+    readiness::Obstacle,
     roster::{EdgeState, EdgeStatus, Location, Place},
     rule_changes::RuleChange,
     settings::{Receipt, Rule, Source},
     state::RecentPurge,
     warming::WarmReport,
-};
-use self::{
-    origin::{OwnOrigin, SiteOrigin},
-    path_rules::{Rates, RuleSet},
-    sharing::Links,
-    state::{Record, State},
 };
 use crate::{
     cache::{EdgeCache, Explanation},
@@ -84,6 +102,9 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// client gets the response. The site's settings and purges are replicated in a [`Space`], so every
 /// edge receives them, even after a partition. An edge that has acknowledged a purge serves no
 /// matching response stored before the purge.
+///
+/// **Readiness.** An edge tells the others every second what [keeps it from serving](Obstacle), and
+/// the [roster](Self::roster) shows that.
 ///
 /// **Trust.** Edges trust each other to relay the origin's responses. They trust only nodes with
 /// write access to their space, so share the space's ticket with care. A [partner](Self::invite) is
@@ -119,9 +140,8 @@ impl EdgeGuard {
 
 struct Inner {
     node: Node,
-    records: Map<String, Record>,
-    /// The partners that are allowed the site's certificates, each with its ticket's secret.
-    certified_partners: Map<String, partners::Secret>,
+    /// The site's space. The handle is replaced if the space is closed and reopened.
+    space: Mutex<Space>,
     /// The service name under which edges call each other. It is also the prefix of all the site's
     /// cache keys, regardless of the host in the client's request.
     service: String,
@@ -149,6 +169,9 @@ struct Inner {
     publishing: tokio::sync::Mutex<()>,
     applying: Mutex<()>,
     links: Links,
+    checks: Checks,
+    /// The other edges that this one knew when it last ran, by site.
+    known_edges: Keyspace,
     /// The purges already applied on this edge, by row key, so that responses stored since aren't
     /// purged again.
     applied_purges: Keyspace,
@@ -190,8 +213,7 @@ impl Edge {
         let service = format!("cdn.{id}");
         let inner = Inner {
             node: node.clone(),
-            records: space.map("site"),
-            certified_partners: space.map("certified-partners"),
+            space: Mutex::new(space.clone()),
             client: node.client(&service),
             loop_mark: LoopMark(claims::short_hash(service.as_bytes())),
             service,
@@ -209,15 +231,21 @@ impl Edge {
             publishing: tokio::sync::Mutex::default(),
             applying: Mutex::default(),
             links: Links::default(),
+            checks: Checks::default(),
+            known_edges: node.store().keyspace("cdn-edges")?,
             applied_purges: node.store().keyspace("cdn-purges")?,
         };
         let edge = Self { inner: Arc::new(inner), own: None };
-        let changes = edge.inner.records.watch(None);
+        let changes = edge.records().watch(None);
         edge.load_purges()?;
         edge.apply_all()?;
+        edge.recall_edges()?;
+        if edge.is_partner() {
+            edge.expect_settings();
+        }
         let own = edge_row(&node.id());
         if !edge.is_partner() && !edge.state().edges.contains(&own) {
-            edge.inner.records.put(&own, &Record::Edge).await?;
+            edge.records().put(&own, &Record::Edge).await?;
             edge.apply(own, Record::Edge);
         }
         let service = node.serve(&edge.inner.service, edge.service()).await?;
@@ -235,6 +263,8 @@ impl Edge {
         let mut tasks = JoinSet::new();
         let span = tracing::info_span!(parent: None, "edge", service = edge.inner.service);
         tasks.spawn(edge.clone().apply_changes(changes).instrument(span.clone()));
+        tasks.spawn(edge.clone().keep_copies().instrument(span.clone()));
+        tasks.spawn(edge.clone().keep_checking_origins().instrument(span.clone()));
         tasks.spawn(edge.clone().poll_peers().instrument(span));
         Ok((edge, EdgeGuard { _service: service, _tasks: tasks, sharing: (sharing, is_stopping) }))
     }
@@ -292,10 +322,7 @@ impl Edge {
 
     /// Returns whether the site has origin servers, and all of them fail this edge's health checks.
     pub fn all_servers_fail_checks(&self) -> bool {
-        match &self.state().source {
-            Some((_, SiteOrigin::Servers(servers))) => servers.all_fail_checks(),
-            _ => false,
-        }
+        self.state().source.as_ref().is_some_and(|(_, origin)| origin.all_fail_checks())
     }
 
     /// Waits until this edge knows the site's source, or until the timeout expires.
@@ -320,6 +347,14 @@ impl Edge {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn space(&self) -> Space {
+        self.inner.space.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn records(&self) -> Map<String, Record> {
+        self.space().map("site")
     }
 
     fn rule_set(&self) -> Arc<RuleSet> {

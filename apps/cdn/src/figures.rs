@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError, Weak,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Instant,
 };
@@ -76,6 +76,8 @@ pub(crate) struct Counters {
     origin_classes: [AtomicU64; CLASSES.len()],
     /// The time until the origin's responses begin.
     pub(crate) origin_seconds: Histogram,
+    /// Whether the edge is able to serve the site.
+    is_able: AtomicBool,
 }
 
 /// A request to the origin. It is recorded when dropped, so that one that times out counts too.
@@ -95,6 +97,14 @@ impl Drop for OriginTimer<'_> {
 }
 
 impl Counters {
+    pub(crate) fn set_able(&self, is_able: bool) {
+        self.is_able.store(is_able, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_able(&self) -> bool {
+        self.is_able.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn time_origin(&self) -> OriginTimer<'_> {
         OriginTimer { counters: self, started: instant(), status: None }
     }
@@ -152,6 +162,7 @@ impl Sites {
             origin: Traffic::default(),
             peers: Traffic::default(),
             origin_classes: Default::default(),
+            is_able: AtomicBool::default(),
             origin_seconds: Histogram::new(ORIGIN_SECONDS),
         });
         let mut sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);

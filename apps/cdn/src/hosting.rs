@@ -23,11 +23,12 @@
 //!
 //! - [`Sites`], [`Site`]: what is served. It can change while the host runs.
 //! - [`HostOptions`]: how it is served. It is fixed at the start.
-//! - [`SiteHost`], [`HostedSite`], [`CertificateStatus`]: the running host.
+//! - [`SiteHost`], [`HostedSite`], [`CertificateStatus`], [`Unready`]: the running host.
 
 mod access_log;
 mod acme;
 mod challenges;
+mod configuring;
 mod coverage;
 mod error;
 mod exchange;
@@ -36,9 +37,11 @@ mod host;
 mod https;
 mod listening;
 mod messages;
+mod names;
 mod opening;
 mod options;
 mod purging;
+mod readiness;
 mod routing;
 mod sites;
 
@@ -54,5 +57,6 @@ pub use self::{
         AccessLogFormat, AccessLogOptions, AcmeOptions, CertificateFiles, DnsOptions, HostOptions,
         Wording,
     },
+    readiness::Unready,
     sites::{Site, Sites},
 };

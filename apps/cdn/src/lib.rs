@@ -24,7 +24,8 @@
 //! - [`serve`], [`Server`]: the public HTTP server, a reverse proxy.
 //! - [`Explanation`], [`Uncached`]: what is cached for a URL, or why it isn't cached.
 //! - [`Edge`], [`Source`], [`PathRule`]: a site served jointly by several edges of a mesh.
-//! - [`NameServer`]: sends each client to a nearby edge.
+//! - [`EdgeStatus`], [`Obstacle`]: whether an edge is able to serve.
+//! - [`NameServer`], [`DnsRecord`]: sends each client to a nearby edge that is able.
 //! - [`hosting`]: all of these together, with HTTPS and automatic certificates.
 //! - [`rules`]: the pure rules for storing and reusing responses.
 //!
@@ -99,9 +100,10 @@ pub use self::dns::{DnsError, NameServer, Names};
 pub use self::{
     disk::DiskError,
     edge::{
-        ChangeReport, Conditions, Edge, EdgeError, EdgeGuard, EdgeLayer, EdgeState, EdgeStatus,
-        Location, PartnerTicket, PathRule, Place, Receipt, RecentPurge, Rule, RuleChange,
-        RuleOutcome, RuleVerdict, Source, Visit, WarmReport,
+        ChangeReport, Conditions, DnsRecord, Edge, EdgeError, EdgeGuard, EdgeLayer, EdgeState,
+        EdgeStatus, Location, Obstacle, PartnerTicket, PathRule, Place, PublishOptions,
+        PublishProgress, Published, Receipt, RecentPurge, Rule, RuleChange, RuleOutcome,
+        RuleVerdict, Source, Visit, WarmReport,
     },
     figures::Figures,
     files::Files,

@@ -1,5 +1,6 @@
 //! Origins: the backends from which a cache fetches responses.
 
+mod contact;
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
 pub(crate) mod fuzz;
 mod pools;

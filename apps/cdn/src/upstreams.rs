@@ -183,6 +183,11 @@ impl Upstreams {
         self.inner.servers[0].host()
     }
 
+    #[cfg(feature = "mesh")]
+    pub(crate) fn servers(&self) -> &[Upstream] {
+        &self.inner.servers
+    }
+
     /// Returns the status of each server, in list order.
     pub fn standings(&self) -> Vec<UpstreamStatus> {
         let state = self.inner.state();

@@ -95,7 +95,12 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 6
           readinessProbe:
+            {{- if and (dig "cdn" "listen" "" .Values.settings) (not .Values.adding) }}
+            # If no edge can serve, all stay: they have cached pages, and an authority must reach them.
+            httpGet: {path: "/health/ready?fail_open=true", port: metrics}
+            {{- else }}
             httpGet: {path: /health/{{ ternary "live" "ready" .Values.adding }}, port: metrics}
+            {{- end }}
             periodSeconds: 5
             timeoutSeconds: 6
           {{- if gt (int .Values.founders) 1 }}

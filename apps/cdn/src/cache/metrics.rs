@@ -7,6 +7,7 @@
 //! | `aether_cdn_addresses` | URLs cached in memory |
 //! | `aether_cdn_stored_bytes` | memory in use, in bytes |
 //! | `aether_cdn_site_…_total` | each of a site's [`Figures`], with the labels `site` and `id` |
+//! | `aether_cdn_site_able` | 1 if the edge is able to serve the site, else 0 |
 //! | `aether_cdn_site_origin_responses_total` | the origin's responses, by `class` of status |
 //! | `aether_cdn_site_origin_seconds` | the time until they begin |
 
@@ -52,6 +53,20 @@ const SITE_COUNTERS: [SiteCounter; 7] = [
 fn labels((name, id): &SiteLabel) -> Vec<(&'static str, String)> {
     // The encoder doesn't escape labels.
     vec![("site", name.replace(['"', '\\', '\n'], "_")), ("id", id.clone())]
+}
+
+fn encode_ability(
+    sites: &[(SiteLabel, Arc<Counters>)],
+    encoder: &mut DescriptorEncoder<'_>,
+) -> fmt::Result {
+    let help = "Whether this edge is able to serve the site";
+    let mut family =
+        encoder.encode_descriptor("aether_cdn_site_able", help, None, MetricType::Gauge)?;
+    for (site, counters) in sites {
+        let is_able = i64::from(counters.is_able());
+        ConstGauge::new(is_able).encode(family.encode_family(&labels(site))?)?;
+    }
+    Ok(())
 }
 
 fn encode_origins(
@@ -113,6 +128,7 @@ impl Collector for CacheCollector {
         let figures = sites.iter().map(|(site, counters)| (site.clone(), counters.read()));
         encode_sites(&figures.collect::<Vec<_>>(), &mut encoder)?;
         encode_origins(&sites, &mut encoder)?;
+        encode_ability(&sites, &mut encoder)?;
         let Stats { hits, misses, addresses, bytes } = Stats::read(&store, &self.counts);
         let gauge = |number: u64| ConstGauge::new(i64::try_from(number).unwrap_or(i64::MAX));
         let addresses = u64::try_from(addresses).unwrap_or(u64::MAX);

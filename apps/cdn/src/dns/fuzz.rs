@@ -6,7 +6,7 @@ use aether_core::SecretKey;
 use hickory_proto::{op::Message, rr::Name};
 
 use super::zone::{Transport, Zones, reply};
-use crate::edge::{EdgeState, EdgeStatus, Location, Place};
+use crate::edge::{DnsRecord, EdgeStatus, Location, Place};
 
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
@@ -18,8 +18,20 @@ impl Zones for Sites {
         let peer = aether_mesh::identity::peer_id(&SecretKey::from_bytes([1; 32]).public());
         let location =
             Location { addresses: vec![ADDRESS], networks: vec![ADDRESS.into()], place: None };
-        let edge = EdgeStatus { peer, state: EdgeState::Ready, location, partner: None };
+        let edge = EdgeStatus { location, ..EdgeStatus::example(peer, None) };
         name.starts_with('s').then(|| vec![edge])
+    }
+
+    fn records(&self, name: &str) -> Vec<DnsRecord> {
+        DnsRecord::new(name, "TXT", name).into_iter().collect()
+    }
+
+    fn challenges(&self, _: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn has_names_within(&self, name: &str) -> bool {
+        name.starts_with(['s', 't'])
     }
 
     fn servers(&self) -> &[Name] {

@@ -20,20 +20,31 @@ fn distance(from: Place, to: Place) -> f64 {
     2.0 * EARTH_RADIUS * chord.sqrt().min(1.0).asin()
 }
 
-/// Returns the IPv4 or IPv6 addresses of the edges nearest to a client. If there are too many,
-/// `turn` selects the subset.
-pub(super) fn choose(
-    edges: &[EdgeStatus],
-    wants_v6: bool,
-    (client, place): (IpAddr, Option<Place>),
-    turn: usize,
-) -> Vec<IpAddr> {
-    let is_wanted = |address: &IpAddr| address.is_ipv6() == wants_v6;
-    let is_usable = |edge: &&EdgeStatus| !edge.location.addresses.is_empty();
-    let is_any_ready = edges.iter().filter(is_usable).any(|edge| edge.state == EdgeState::Ready);
-    let state = if is_any_ready { EdgeState::Ready } else { EdgeState::Draining };
-    let edges = edges.iter().filter(|edge| edge.state == state).map(|edge| &edge.location);
-    let mut edges: Vec<&Location> = edges.filter(|it| it.addresses.iter().any(is_wanted)).collect();
+/// Returns the edges that a client may be sent to, and whether they are able to serve it.
+fn candidates(edges: &[EdgeStatus]) -> (Vec<&EdgeStatus>, bool) {
+    let edges = || edges.iter().filter(|edge| !edge.location.addresses.is_empty());
+    let able = |state| edges().filter(move |edge| edge.state == state && edge.obstacles.is_empty());
+    for state in [EdgeState::Ready, EdgeState::Draining] {
+        if able(state).next().is_some() {
+            return (able(state).collect(), true);
+        }
+    }
+    // An edge that has cached pages and a certificate is better than one that has neither.
+    let harm = |edge: &EdgeStatus| match edge.obstacles.iter().any(|obstacle| obstacle.is_total()) {
+        true => usize::MAX,
+        false => edge.obstacles.len(),
+    };
+    let rank = |edge: &EdgeStatus| (harm(edge), edge.state == EdgeState::Draining);
+    let runs = |edge: &&EdgeStatus| !matches!(edge.state, EdgeState::Silent | EdgeState::Stopped);
+    let best = edges().filter(runs).map(rank).min();
+    let running = edges().filter(runs).filter(|edge| Some(rank(edge)) == best);
+    // This edge may be the one that is cut off, and the silent ones may serve.
+    let silent = able(EdgeState::Silent).filter(|_| best.is_some());
+    (running.chain(silent).collect(), false)
+}
+
+/// Keeps the edges that are nearest to a client.
+fn keep_nearest(edges: &mut Vec<&Location>, client: IpAddr, place: Option<Place>) {
     let narrowest = |edge: &Location| {
         edge.networks.iter().filter(|net| net.contains(&client)).map(|net| net.prefix_len()).max()
     };
@@ -43,8 +54,34 @@ pub(super) fn choose(
     } else if let Some(least) = edges.iter().filter_map(|edge| away(edge)).min_by(f64::total_cmp) {
         edges.retain(|edge| away(edge).is_some_and(|away| away <= least + NEAR));
     }
+}
+
+/// Returns the IPv4 or IPv6 addresses of the able edges that are nearest to a client. If there are
+/// too many, `turn` selects the subset.
+pub(super) fn choose(
+    edges: &[EdgeStatus],
+    wants_v6: bool,
+    (client, place): (IpAddr, Option<Place>),
+    turn: usize,
+) -> Vec<IpAddr> {
+    let (edges, are_able) = candidates(edges);
+    let has_wanted = |edge: &&Location| edge.addresses.iter().any(|one| one.is_ipv6() == wants_v6);
+    let mut edges = edges.iter().map(|edge| &edge.location).filter(has_wanted).collect();
+    if are_able {
+        keep_nearest(&mut edges, client, place);
+    }
+    addresses(edges, wants_v6, turn)
+}
+
+/// Returns the addresses of the edges that answer DNS. Any of them may stand for any name server.
+pub(super) fn name_servers(edges: &[EdgeStatus], wants_v6: bool, turn: usize) -> Vec<IpAddr> {
+    let servers = edges.iter().filter(|edge| edge.answers_dns && edge.partner.is_none());
+    addresses(servers.map(|edge| &edge.location).collect(), wants_v6, turn)
+}
+
+fn addresses(edges: Vec<&Location>, wants_v6: bool, turn: usize) -> Vec<IpAddr> {
     let addresses = edges.iter().flat_map(|edge| edge.addresses.iter().copied());
-    let mut addresses: Vec<IpAddr> = addresses.filter(is_wanted).collect();
+    let mut addresses: Vec<IpAddr> = addresses.filter(|one| one.is_ipv6() == wants_v6).collect();
     addresses.sort_unstable();
     addresses.dedup();
     let first = turn % addresses.len().max(1);
@@ -58,6 +95,7 @@ pub(super) mod tests {
     use aether_mesh::PeerId;
 
     use super::*;
+    use crate::edge::Obstacle;
 
     pub(in crate::dns) fn edge(address: &str, network: &str, place: &str) -> EdgeStatus {
         let location = Location {
@@ -65,7 +103,7 @@ pub(super) mod tests {
             networks: network.parse().into_iter().collect(),
             place: place.parse().ok(),
         };
-        EdgeStatus { peer: PeerId::random(), state: EdgeState::Ready, location, partner: None }
+        EdgeStatus { location, ..EdgeStatus::example(PeerId::random(), None) }
     }
 
     #[test]
@@ -89,5 +127,38 @@ pub(super) mod tests {
         (edges[0].state, edges[2].state) = (EdgeState::Silent, EdgeState::Starting);
         assert_eq!(chosen(&edges, "10.3.0.9", ""), "2", "better than none");
         assert!(choose(&edges, true, ("::1".parse().unwrap(), None), 0).is_empty());
+    }
+
+    #[test]
+    fn in_any_mix_of_states_the_best_edges_are_named_and_never_none() {
+        // From the best to the worst. The last two don't run.
+        let kinds = [
+            (EdgeState::Ready, None),
+            (EdgeState::Draining, None),
+            (EdgeState::Unable, Some(Obstacle::OriginDown)),
+            (EdgeState::Draining, Some(Obstacle::MissingFiles)),
+            (EdgeState::Unable, Some(Obstacle::NoCertificate)),
+            (EdgeState::Silent, None),
+            (EdgeState::Stopped, None),
+        ];
+        let client = ("10.0.0.9".parse().unwrap(), None);
+        for mix in 0..kinds.len().pow(3) {
+            let picks = [mix % 7, mix / 7 % 7, mix / 49];
+            let edges = [0, 1, 2].map(|number| {
+                let (state, obstacle) = kinds[picks[number]];
+                let near = if number == 0 { "10.0.0.0/8" } else { "" };
+                let edge = edge(&format!("192.0.2.{number}"), near, "");
+                EdgeStatus { state, obstacles: obstacle.into_iter().collect(), ..edge }
+            });
+            let best = picks.into_iter().min().unwrap();
+            let is_named = |number: &usize| match best {
+                0 | 1 if picks[0] == best => *number == 0,
+                0 | 1 => picks[*number] == best,
+                2..=4 => picks[*number] == best || picks[*number] == 5,
+                _ => false,
+            };
+            let named = (0..3).filter(is_named).map(|number| edges[number].location.addresses[0]);
+            assert_eq!(choose(&edges, false, client, 0), named.collect::<Vec<_>>(), "{picks:?}");
+        }
     }
 }

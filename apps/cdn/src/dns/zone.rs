@@ -1,4 +1,4 @@
-//! Builds the reply to a query (RFC 1035, RFC 6891, RFC 7871). Does no I/O.
+//! Builds the reply to a query (RFC 1035, RFC 4592, RFC 6891, RFC 7871, RFC 8020). Does no I/O.
 
 use std::net::IpAddr;
 
@@ -7,14 +7,14 @@ use hickory_proto::{
     rr::{
         DNSClass, Name, RData, Record, RecordType,
         rdata::{
-            NS, SOA,
+            NS, SOA, TXT,
             opt::{ClientSubnet, EdnsCode, EdnsOption},
         },
     },
 };
 
-use super::{NameServer, steering};
-use crate::edge::{EdgeStatus, Place};
+use super::{NameServer, records::is_within, steering};
+use crate::edge::{DnsRecord, EdgeStatus, Obstacle, Place};
 
 /// The advertised maximum UDP payload size, small enough to avoid fragmentation.
 const MAX_PAYLOAD: u16 = 1232;
@@ -22,10 +22,20 @@ const MAX_PAYLOAD: u16 = 1232;
 const SERVERS_TTL: u32 = 3600;
 const TTL: u32 = NameServer::TTL.as_secs() as u32;
 
-/// The zone data of a name server.
+/// The label under which a certificate authority looks for its challenges (RFC 8555, section 8.4).
+const CHALLENGE: &str = "_acme-challenge.";
+
+/// The zone data of a name server. Names are in lower case, and have no final dot.
 pub(super) trait Zones {
-    /// Returns the edges of the site with this name, if there is one.
+    /// Returns the edges that this name or wildcard leads to, if it leads to a site. The name
+    /// server's own edge is the first.
     fn edges(&self, name: &str) -> Option<Vec<EdgeStatus>>;
+    /// Returns the fixed records of this name or wildcard.
+    fn records(&self, name: &str) -> Vec<DnsRecord>;
+    /// Returns the answers to a domain's DNS-01 challenges.
+    fn challenges(&self, domain: &str) -> Vec<String>;
+    /// Whether this name, or one below it, leads to a site or has a fixed record.
+    fn has_names_within(&self, name: &str) -> bool;
     fn servers(&self) -> &[Name];
     fn place(&self, client: IpAddr) -> Option<Place>;
 }
@@ -78,65 +88,169 @@ pub(super) fn reply(
     }
 }
 
-/// Finds the longest site name that equals the queried name or is a parent domain of it.
-fn find_zone(zones: &impl Zones, name: &Name) -> Option<(Name, Vec<EdgeStatus>)> {
-    (1..=name.iter().count()).rev().map(|labels| name.trim_to(labels)).find_map(|zone| {
-        let edges = zones.edges(zone.to_lowercase().to_ascii().trim_end_matches('.'))?;
-        Some((zone, edges))
-    })
+/// Returns a name, and then each name above it.
+pub(super) fn ancestors(name: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1))
+}
+
+/// Writes a name as the zone data has it. Bytes that no such name has become `?`.
+fn text_of(name: &Name) -> String {
+    let letter = |byte: &u8| match byte.is_ascii_graphic() && *byte != b'.' {
+        true => char::from(byte.to_ascii_lowercase()),
+        false => '?',
+    };
+    let labels = name.iter().map(|label| label.iter().map(letter).collect::<String>());
+    labels.collect::<Vec<_>>().join(".")
+}
+
+/// The closest zone around a name.
+struct Zone<'a, Z> {
+    data: &'a Z,
+    apex: Name,
+    /// The edges of the zone's site.
+    edges: Vec<EdgeStatus>,
+}
+
+impl<'a, Z: Zones> Zone<'a, Z> {
+    fn around(data: &'a Z, name: &Name) -> Option<Self> {
+        ancestors(&text_of(name)).filter(|zone| !zone.starts_with('*')).find_map(|zone| {
+            let edges = data.edges(zone).or_else(|| data.edges(&format!("*.{zone}")))?;
+            Some(Self { data, apex: name.trim_to(zone.split('.').count()), edges })
+        })
+    }
+
+    fn soa(&self) -> Record {
+        let apex = self.apex.clone();
+        let first = self.data.servers().first().unwrap_or(&apex).clone();
+        let mailbox = apex.prepend_label("hostmaster").unwrap_or_else(|_| apex.clone());
+        let soa = SOA::new(first, mailbox, 1, 3600, 600, 604_800, TTL);
+        Record::from_rdata(apex, TTL, RData::SOA(soa))
+    }
+
+    fn is_server(&self, name: &str) -> bool {
+        self.data.servers().iter().any(|server| text_of(server) == name)
+    }
+
+    fn challenges(&self, name: &str) -> Vec<String> {
+        name.strip_prefix(CHALLENGE).map(|domain| self.data.challenges(domain)).unwrap_or_default()
+    }
+
+    /// Whether a name exists. It does also if only a name below it has records.
+    fn has(&self, name: &str) -> bool {
+        self.data.has_names_within(name)
+            || self.data.servers().iter().any(|server| is_within(&text_of(server), name))
+            || !self.challenges(name).is_empty()
+    }
+
+    /// Returns the name whose records answer for `name`: itself, or the wildcard that covers it.
+    fn owner(&self, name: &str) -> Option<String> {
+        let closest = ancestors(name).find(|ancestor| self.has(ancestor))?;
+        if closest == name {
+            return Some(name.to_owned());
+        }
+        Some(format!("*.{closest}")).filter(|wildcard| self.has(wildcard))
+    }
+
+    /// Returns a name's fixed records of a type, or else its alias, each with its TTL.
+    fn fixed(&self, owner: &str, kind: RecordType) -> Vec<(u32, RData)> {
+        let records = self.data.records(owner);
+        let all = records.iter().filter_map(|record| Some((record.ttl, record.data()?)));
+        let (aliases, mut others): (Vec<_>, Vec<_>) =
+            all.partition(|(_, data)| data.record_type() == RecordType::CNAME);
+        // An alias stands alone. Edges that were apart may have added more to its name.
+        if others.is_empty() && self.data.edges(owner).is_none() {
+            return aliases.into_iter().take(1).collect();
+        }
+        others.retain(|(_, data)| data.record_type() == kind);
+        others
+    }
+}
+
+/// Returns the addresses of the edges for a client, or `None` if no edge has any.
+fn steer(
+    zones: &impl Zones,
+    edges: &[EdgeStatus],
+    wants_v6: bool,
+    (sender, subnet): (IpAddr, Option<&mut ClientSubnet>),
+    turn: usize,
+) -> Option<Vec<IpAddr>> {
+    let subnet = subnet.filter(|subnet| subnet.source_prefix() > 0);
+    let address = subnet.as_ref().map_or(sender, |subnet| subnet.addr());
+    let client = (address, zones.place(address));
+    let choose = |wants_v6| steering::choose(edges, wants_v6, client, turn);
+    let chosen = choose(wants_v6);
+    if chosen.is_empty() && choose(!wants_v6).is_empty() {
+        return None;
+    }
+    subnet.into_iter().for_each(|subnet| subnet.set_scope_prefix(subnet.source_prefix()));
+    Some(chosen)
 }
 
 fn answer(
     zones: &impl Zones,
     query: &Query,
-    (sender, subnet): (IpAddr, Option<&mut ClientSubnet>),
+    client: (IpAddr, Option<&mut ClientSubnet>),
     reply: &mut Message,
 ) -> ResponseCode {
-    let name = query.name();
     let kind = query.query_type();
     let is_served =
         query.query_class() == DNSClass::IN && !matches!(kind, RecordType::AXFR | RecordType::IXFR);
-    let Some((zone, edges)) = find_zone(zones, name).filter(|_| is_served) else {
+    let Some(zone) = Zone::around(zones, query.name()).filter(|_| is_served) else {
         return ResponseCode::Refused;
     };
-    let record = |ttl, data| Record::from_rdata(zone.clone(), ttl, data);
-    let first = zones.servers().first().unwrap_or(&zone).clone();
-    let mailbox = zone.prepend_label("hostmaster").unwrap_or_else(|_| zone.clone());
-    let soa = record(TTL, RData::SOA(SOA::new(first, mailbox, 1, 3600, 600, 604_800, TTL)));
-    let is_apex = zone == *name;
+    // Resolvers then try the next name server. Any other answer could deny the site's mail.
+    if zone.edges.first().is_some_and(|own| own.obstacles.contains(&Obstacle::NoSettings)) {
+        return ResponseCode::ServFail;
+    }
+    let Some(owner) = zone.owner(&text_of(query.name())) else {
+        reply.metadata.authoritative = true;
+        reply.add_authority(zone.soa());
+        return ResponseCode::NXDomain;
+    };
+    let is_apex = zone.apex == *query.name();
+    let wants_v6 = kind == RecordType::AAAA;
+    let turn = reply.metadata.id.into();
+    let addresses = |all: Vec<IpAddr>| all.into_iter().map(|one| (TTL, one.into())).collect();
+    let mut found = zone.fixed(&owner, kind);
     match kind {
-        _ if !is_apex => {}
         RecordType::A | RecordType::AAAA => {
-            let subnet = subnet.filter(|subnet| subnet.source_prefix() > 0);
-            let address = subnet.as_ref().map_or(sender, |subnet| subnet.addr());
-            let client = (address, zones.place(address));
-            let turn = reply.metadata.id.into();
-            let choose = |wants_v6| steering::choose(&edges, wants_v6, client, turn);
-            let chosen = choose(kind == RecordType::AAAA);
-            // Resolvers then try the next name server, which may know of a live edge.
-            if chosen.is_empty() && choose(kind != RecordType::AAAA).is_empty() {
-                return ResponseCode::ServFail;
+            if let Some(edges) = zones.edges(&owner) {
+                // The next name server may know of a live edge.
+                let Some(chosen) = steer(zones, &edges, wants_v6, client, turn) else {
+                    return ResponseCode::ServFail;
+                };
+                found = addresses(chosen);
+            } else if zone.is_server(&owner) && zones.records(&owner).is_empty() {
+                found = addresses(steering::name_servers(&zone.edges, wants_v6, turn));
             }
-            subnet.into_iter().for_each(|subnet| subnet.set_scope_prefix(subnet.source_prefix()));
-            reply.add_answers(chosen.into_iter().map(|address| record(TTL, address.into())));
         }
-        RecordType::NS => {
+        RecordType::TXT => {
+            let texts = zone.challenges(&owner).into_iter();
+            found.extend(texts.map(|text| (TTL, RData::TXT(TXT::new(vec![text])))));
+        }
+        RecordType::NS if is_apex => {
             let servers = zones.servers().iter().map(|server| RData::NS(NS(server.clone())));
-            reply.add_answers(servers.map(|server| record(SERVERS_TTL, server)));
+            found = servers.map(|server| (SERVERS_TTL, server)).collect();
         }
         // An `ANY` query gets one small record (RFC 8482).
-        RecordType::SOA | RecordType::ANY => drop(reply.add_answer(soa.clone())),
+        RecordType::SOA | RecordType::ANY if is_apex => found = vec![(TTL, zone.soa().data)],
         _ => {}
     }
+    // All records of one name and type have the same TTL (RFC 2181, section 5.2).
+    let ttl = found.iter().map(|(ttl, _)| *ttl).min().unwrap_or(TTL);
+    let record = |(_, data)| Record::from_rdata(query.name().clone(), ttl, data);
+    reply.add_answers(found.into_iter().map(record));
     reply.metadata.authoritative = true;
     if reply.answers.is_empty() {
-        reply.add_authority(soa);
+        reply.add_authority(zone.soa());
     }
-    if is_apex { ResponseCode::NoError } else { ResponseCode::NXDomain }
+    ResponseCode::NoError
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use rand_chacha::{
         ChaCha8Rng,
         rand_core::{Rng as _, SeedableRng as _},
@@ -144,17 +258,47 @@ mod tests {
 
     use super::{steering::tests::edge, *};
 
+    const SITES: [&str; 4] =
+        ["shop.example", "img.eu.shop.example", "*.users.shop.example", "empty.example"];
+    const RECORDS: [(&str, &str, &str); 6] = [
+        ("shop.example", "MX", "10 mail.shop.example"),
+        ("mail.shop.example", "A", "192.0.2.25"),
+        ("s1._domainkey.shop.example", "TXT", "v=DKIM1; p=a"),
+        ("help.shop.example", "CNAME", "desk.example"),
+        ("*.mx.shop.example", "MX", "20 mail.shop.example"),
+        ("own.users.shop.example", "TXT", "taken"),
+    ];
+
+    static SERVERS: LazyLock<[Name; 1]> =
+        LazyLock::new(|| [Name::from_ascii("a.ns.shop.example.").expect("it is a name")]);
+
     struct Shop;
 
     impl Zones for Shop {
         fn edges(&self, name: &str) -> Option<Vec<EdgeStatus>> {
-            let edges =
+            let mut edges =
                 [edge("192.0.2.1", "10.1.0.0/16", ""), edge("192.0.2.2", "10.2.0.0/16", "")];
-            (name == "shop.example").then(|| edges.into())
+            edges[1].answers_dns = true;
+            edges[0].obstacles.extend((name == "empty.example").then_some(Obstacle::NoSettings));
+            SITES.contains(&name).then(|| edges.into())
+        }
+
+        fn records(&self, name: &str) -> Vec<DnsRecord> {
+            let records = RECORDS.iter().filter(|record| record.0 == name);
+            records.flat_map(|(name, kind, value)| DnsRecord::new(name, kind, value)).collect()
+        }
+
+        fn challenges(&self, domain: &str) -> Vec<String> {
+            Vec::from_iter((domain == "users.shop.example").then(|| "proof".to_owned()))
+        }
+
+        fn has_names_within(&self, name: &str) -> bool {
+            let mut known = SITES.into_iter().chain(RECORDS.map(|record| record.0));
+            known.any(|known| is_within(known, name))
         }
 
         fn servers(&self) -> &[Name] {
-            &[]
+            &*SERVERS
         }
 
         fn place(&self, _: IpAddr) -> Option<Place> {
@@ -215,6 +359,45 @@ mod tests {
             let found =
                 (reply.metadata.response_code, reply.answers.len(), reply.authorities.len());
             assert_eq!(found, (code, 0, authorities), "{name} {kind}");
+        }
+    }
+
+    #[test]
+    fn each_name_has_its_records_and_exists_if_one_below_it_does() {
+        use RecordType::{A, MX, SOA, TXT};
+        use ResponseCode::{NXDomain, NoError, ServFail};
+        for (name, kind, code, answer) in [
+            ("shop.example.", MX, NoError, "10 mail.shop.example."),
+            ("MAIL.shop.example.", A, NoError, "192.0.2.25"),
+            ("mail.shop.example.", MX, NoError, ""),
+            ("mail.shop.example.", SOA, NoError, ""),
+            ("a.mail.shop.example.", A, NXDomain, ""),
+            ("s1._domainkey.shop.example.", TXT, NoError, "v=DKIM1; p=a"),
+            ("_domainkey.shop.example.", TXT, NoError, ""),
+            ("help.shop.example.", A, NoError, "desk.example."),
+            ("help.shop.example.", MX, NoError, "desk.example."),
+            ("eu.shop.example.", A, NoError, ""),
+            ("img.eu.shop.example.", A, NoError, "192.0.2.1"),
+            ("a.ns.shop.example.", A, NoError, "192.0.2.2"),
+            ("ns.shop.example.", A, NoError, ""),
+            ("b.ns.shop.example.", A, NXDomain, ""),
+            ("a.b.mx.shop.example.", MX, NoError, "20 mail.shop.example."),
+            ("ann.users.shop.example.", A, NoError, "192.0.2.1"),
+            ("ann.users.shop.example.", TXT, NoError, ""),
+            ("users.shop.example.", A, NoError, ""),
+            ("own.users.shop.example.", A, NoError, ""),
+            ("a.own.users.shop.example.", A, NXDomain, ""),
+            ("_acme-challenge.users.shop.example.", TXT, NoError, "proof"),
+            ("_acme-challenge.shop.example.", TXT, NXDomain, ""),
+            ("empty.example.", MX, ServFail, ""),
+            ("mail.empty.example.", A, ServFail, ""),
+        ] {
+            let reply = ask(&query(name, kind, None), Transport::Udp);
+            let found: String = reply.answers.iter().map(|one| one.data.to_string()).collect();
+            assert_eq!((reply.metadata.response_code, &found[..]), (code, answer), "{name} {kind}");
+            assert!(reply.answers.iter().all(|one| one.name == *reply.queries[0].name()));
+            let is_denial = answer.is_empty() && code != ServFail;
+            assert_eq!(reply.authorities.len(), usize::from(is_denial), "{name} {kind}");
         }
     }
 

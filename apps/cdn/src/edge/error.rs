@@ -1,7 +1,9 @@
 //! The errors of an edge.
 
+use std::path::PathBuf;
+
 use aether_crdt::{LookupError, WriteError};
-use aether_mesh::{Closed, ServeError};
+use aether_mesh::{Closed, ServeError, blobs::AddError};
 use aether_store::{KeyspaceError, ReadError};
 
 use super::settings::MAX_PAGE;
@@ -88,6 +90,51 @@ pub enum EdgeError {
     /// A partner's name is invalid or unknown, or its ticket is damaged.
     #[error("{0}")]
     Partner(String),
+    /// The edge has joined a site whose settings it doesn't know yet, so a change could undo them.
+    #[error(
+        "this edge has not received the site's settings yet: make the change at another edge, or, \
+         if no other is left, start this one without the site's ticket"
+    )]
+    NoSettings,
+    /// The folder to publish can't be read or stored.
+    #[error("failed to add the folder {}", path.display())]
+    #[non_exhaustive]
+    Folder {
+        /// The folder.
+        path: PathBuf,
+        /// The underlying error.
+        source: AddError,
+    },
+    /// All files of the folder to publish are hidden.
+    #[error("nothing to publish in {}: it has only hidden files", path.display())]
+    #[non_exhaustive]
+    OnlyHidden {
+        /// The folder.
+        path: PathBuf,
+    },
+    /// Too few edges can hold the folder to publish.
+    #[error(
+        "nothing was published: the files must be held by {needed} edges, but only {held} can ({})",
+        if reasons.is_empty() { "the site has no more".to_owned() } else { reasons.join("; ") }
+    )]
+    #[non_exhaustive]
+    TooFewCopies {
+        /// The number of the site's own edges that hold the files.
+        held: usize,
+        /// The number that must.
+        needed: usize,
+        /// Why each other edge doesn't.
+        reasons: Vec<String>,
+    },
+    /// A fixed DNS record can't be added or removed.
+    #[error("invalid DNS record for {name}: {reason}")]
+    #[non_exhaustive]
+    DnsRecord {
+        /// The record's name.
+        name: String,
+        /// What is wrong, and what is expected.
+        reason: String,
+    },
     /// The node has stopped.
     #[error("the node has stopped")]
     Closed(#[from] Closed),

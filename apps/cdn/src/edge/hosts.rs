@@ -71,7 +71,7 @@ impl Edge {
     /// Returns the other edges that respond, and whether each is one of the site's own.
     pub(crate) fn responsive_edges(&self) -> Vec<(PeerId, bool)> {
         let state = self.state();
-        let peers = state.roster.statuses().map(|status| status.peer);
+        let peers = state.roster.statuses(None).map(|status| status.peer);
         let peers = peers.filter(|peer| state.roster.answers(peer) && state.is_member(peer));
         peers.map(|peer| (peer, state.is_trusted(&peer))).collect()
     }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use tower_layer::Layer;
 
-use super::{Edge, EdgeError, Source, Visit, path_rules::ActiveRules};
+use super::{Edge, EdgeError, Source, Visit, copies::SEARCH_TIMEOUT, path_rules::ActiveRules};
 use crate::{
     body::{Body, Failure},
     cache::Cached,
@@ -76,6 +76,10 @@ pub(super) enum SiteOrigin {
 }
 
 impl SiteOrigin {
+    pub(super) fn all_fail_checks(&self) -> bool {
+        matches!(self, Self::Servers(servers) if servers.all_fail_checks())
+    }
+
     async fn fetch(&self, request: Request<Body>) -> Fetched {
         match self {
             Self::Own(own) => own.fetch_any(request).await,
@@ -126,7 +130,10 @@ impl Edge {
             }
             Source::Files(id) => {
                 let root: BlobId = id.parse().map_err(|_| EdgeError::Files { id: id.clone() })?;
-                SiteOrigin::Files(Files::new(self.inner.node.blobs(), root))
+                SiteOrigin::Files(Files::new(
+                    self.inner.node.blobs().look_for(SEARCH_TIMEOUT),
+                    root,
+                ))
             }
         })
     }

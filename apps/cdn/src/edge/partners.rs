@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, fmt, ops::Bound, str::FromStr};
 
 use aether_core::Domain;
-use aether_crdt::Space;
-use aether_mesh::{Call, Failure as Refusal, Multiaddr, Node, PeerId};
+use aether_crdt::{Map, Space};
+use aether_mesh::{Call, CallFailed, Failure as Refusal, Multiaddr, Node, PeerId, services::Code};
 use data_encoding::BASE32_NOPAD;
 use serde::{Deserialize, Serialize};
 
@@ -146,7 +146,10 @@ impl Edge {
     }
 
     pub(super) fn check_may_write(&self) -> Result<(), EdgeError> {
-        if self.is_partner() { Err(EdgeError::OnlyServes) } else { Ok(()) }
+        if self.is_partner() {
+            return Err(EdgeError::OnlyServes);
+        }
+        if self.awaits_settings() { Err(EdgeError::NoSettings) } else { Ok(()) }
     }
 
     /// Invites a partner, unless it is already invited, and returns its ticket. The partner's edges
@@ -167,6 +170,7 @@ impl Edge {
         let _one_at_a_time = self.inner.publishing.lock().await;
         let known = self.state().partners.get(name).copied();
         let mut secret = known.unwrap_or(Secret([0; 16]));
+        self.settle_source().await?;
         if known.is_none() {
             getrandom::fill(&mut secret.0)
                 .map_err(|error| EdgeError::Partner(error.to_string()))?;
@@ -207,7 +211,7 @@ impl Edge {
     ) -> Result<(), EdgeError> {
         self.check_may_write()?;
         let secret = self.secret_of(partner)?;
-        let allowed = &self.inner.certified_partners;
+        let allowed = self.certified_partners();
         match is_allowed {
             true => allowed.put(&partner.to_owned(), &secret).await?,
             false => allowed.remove(&partner.to_owned()).await?,
@@ -224,7 +228,12 @@ impl Edge {
 
     /// The permission holds for one ticket, so a later partner of the same name doesn't inherit it.
     pub(super) fn allows_certificates(&self, name: &str, secret: Secret) -> bool {
-        self.inner.certified_partners.get(&name.to_owned()).is_ok_and(|found| found == Some(secret))
+        self.certified_partners().get(&name.to_owned()).is_ok_and(|found| found == Some(secret))
+    }
+
+    /// Returns the partners that are allowed the site's certificates, each with its ticket's secret.
+    fn certified_partners(&self) -> Map<String, Secret> {
+        self.space().map("certified-partners")
     }
 
     /// Returns the names of the invited partners.
@@ -235,7 +244,7 @@ impl Edge {
     async fn put_partner(&self, name: &str, secret: Option<Secret>) -> Result<(), EdgeError> {
         let row = format!("{PARTNER}{name}");
         let record = Record::Partner(secret);
-        self.inner.records.put(&row, &record).await?;
+        self.records().put(&row, &record).await?;
         self.apply(row, record);
         Ok(())
     }
@@ -275,13 +284,15 @@ impl Edge {
     }
 
     /// Returns the next page of settings and purges, starting after the row key `after`.
-    fn rows_after(&self, after: String) -> Result<Vec<(String, Record)>, Failure> {
+    fn rows_after(&self, after: String, has_dns: bool) -> Result<Vec<(String, Record)>, Failure> {
+        let is_sent = |(_, record): &(String, Record)| match record {
+            Record::Edge | Record::Partner(_) | Record::FirstSource(_) => false,
+            Record::Dns(_) => has_dns,
+            _ => true,
+        };
         let mut rows = Vec::new();
-        for item in self.inner.records.range((Bound::Excluded(after), Bound::Unbounded)) {
-            let item = readable(item)?;
-            rows.extend(
-                item.filter(|(_, record)| !matches!(record, Record::Edge | Record::Partner(_))),
-            );
+        for item in self.records().range((Bound::Excluded(after), Bound::Unbounded)) {
+            rows.extend(readable(item)?.filter(is_sent));
             if rows.len() == PAGE {
                 break;
             }
@@ -289,9 +300,28 @@ impl Edge {
         Ok(rows)
     }
 
-    pub(super) fn on_rows(&self, call: Call<String>) -> Result<Vec<(String, Record)>, Refusal> {
+    /// Answers a partner. One of an earlier release couldn't decode a page with DNS records.
+    pub(super) fn on_rows(
+        &self,
+        call: Call<String>,
+        has_dns: bool,
+    ) -> Result<Vec<(String, Record)>, Refusal> {
         self.require_member(&call.caller)?;
-        self.rows_after(call.value).map_err(|error| Refusal::new(1, error.to_string()))
+        self.rows_after(call.value, has_dns).map_err(|error| Refusal::new(1, error.to_string()))
+    }
+
+    async fn fetch_rows(
+        &self,
+        peer: PeerId,
+        after: &str,
+    ) -> Result<Vec<(String, Record)>, CallFailed> {
+        let ask =
+            |endpoint| self.inner.client.call(endpoint, &after).peer(&peer).deadline(PEER_TIMEOUT);
+        match ask("rows-with-dns").await {
+            // The edge runs an earlier release.
+            Err(CallFailed::Refused(error)) if error.code == Code::NotFound => ask("rows").await,
+            rows => rows,
+        }
     }
 
     /// On a partner, copies another edge's rows if they differ from the local ones. Rows are copied
@@ -313,15 +343,14 @@ impl Edge {
         let mut theirs = BTreeMap::<String, Record>::new();
         loop {
             let after = theirs.keys().next_back().cloned().unwrap_or_default();
-            let call = self.inner.client.call::<Vec<(String, Record)>>("rows", &after).peer(&peer);
-            let page = call.deadline(PEER_TIMEOUT).await?;
+            let page = self.fetch_rows(peer, &after).await?;
             let known = theirs.len();
             theirs.extend(page);
             if theirs.len() < known + PAGE {
                 break;
             }
         }
-        let records = &self.inner.records;
+        let records = self.records();
         let own = records.iter().collect::<Result<BTreeMap<_, _>, _>>()?;
         for (row, record) in own.iter().filter(|(row, _)| !theirs.contains_key(*row)) {
             match record {
@@ -329,6 +358,7 @@ impl Edge {
                 Record::Rule(Some(_)) | Record::PathRule(_) => {
                     records.put(row, &Record::Rule(None)).await?;
                 }
+                Record::Dns(Some(_)) => records.put(row, &Record::Dns(None)).await?,
                 _ => {}
             }
         }

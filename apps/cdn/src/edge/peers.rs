@@ -11,12 +11,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::{
-    Edge, EdgeStatus, Location, PEER_TIMEOUT, Receipt,
+    Edge, Location, Obstacle, PEER_TIMEOUT, Receipt,
     claims::{Claim, Holder},
-    origin::Given,
+    copies::CopyState,
     partners::Proof,
-    roster::{Cursor, Presence},
-    state::State,
+    roster::{Change, Cursor, Presence},
     writes::Write,
 };
 use crate::{
@@ -38,6 +37,9 @@ pub(super) struct Report {
     presence: Presence,
     /// The digest of the sender's settings and purges.
     digest: u64,
+    /// The last change that the sender has applied.
+    #[serde(default)]
+    latest: Option<Change>,
     /// In a call, the sender's new writes. In a reply, all writes since the caller's cursor.
     writes: Vec<Write>,
     /// In a reply, the last position in the sender's log of writes.
@@ -75,7 +77,13 @@ impl Edge {
             )
             .endpoint("purged", with(self, Self::on_purged))
             .endpoint("applied", with(self, Self::on_applied))
-            .endpoint("rows", with(self, |edge, call| ready(edge.on_rows(call))))
+            .endpoint("rows", with(self, |edge, call| ready(edge.on_rows(call, false))))
+            .endpoint("rows-with-dns", with(self, |edge, call| ready(edge.on_rows(call, true))))
+            .endpoint("hold", with(self, |edge, call| ready(edge.on_hold(&call))))
+            .endpoint(
+                "serves",
+                with(self, |edge, call| ready(Ok::<_, Refusal>(edge.first_served(call.value)))),
+            )
             .endpoint("warm", with(self, Self::on_warm))
             .endpoint("explain", with(self, Self::on_explain))
     }
@@ -90,6 +98,12 @@ impl Edge {
 
     async fn on_applied(self, call: Call<Vec<(String, u64)>>) -> Result<Vec<usize>, Refusal> {
         Ok(self.applied(call.caller, &call.value).await)
+    }
+
+    fn on_hold(&self, call: &Call<String>) -> Result<CopyState, Refusal> {
+        self.state().is_trusted(&call.caller).then_some(()).ok_or_else(stranger)?;
+        let root = call.value.parse().map_err(|_| Refusal::new(1, "invalid folder id"))?;
+        Ok(self.hold(call.caller, root))
     }
 
     async fn on_warm(self, call: Call<Vec<String>>) -> Result<Vec<String>, Refusal> {
@@ -152,17 +166,13 @@ impl Edge {
         self.inner.updates.send_replace(());
     }
 
-    fn presence(&self, state: &State) -> Presence {
-        let has_origin = state.source.is_some() || !matches!(state.given, Given::None);
-        Presence { has_origin, ..state.presence.clone() }
-    }
-
     fn report(&self, to: &PeerId, writes: Vec<Write>) -> Report {
-        let state = self.state();
+        let mut state = self.state();
         Report {
             incarnation: self.inner.incarnation,
-            presence: self.presence(&state),
+            presence: state.next_presence(),
             digest: state.digest,
+            latest: state.latest.clone(),
             writes,
             last_write: 0,
             cursor: state.roster.cursor(to),
@@ -188,7 +198,15 @@ impl Edge {
             return false;
         }
         let is_news = !state.roster.answers(&peer);
+        let has_settings = !report.presence.obstacles.contains(&Obstacle::NoSettings);
         state.roster.hear(now, peer, Some((report.incarnation, report.presence)));
+        if has_settings && state.is_trusted(&peer) {
+            let had_settings = !state.condition.awaits_settings;
+            state.compare(now, &peer, report.digest, report.latest);
+            if !had_settings {
+                self.inner.updates.send_replace(());
+            }
+        }
         partner.into_iter().for_each(|partner| state.roster.admit(&peer, partner));
         let site = format!("{}/", self.inner.service);
         for write in report.writes.iter().filter(|write| write.address.starts_with(&site)) {
@@ -240,8 +258,13 @@ impl Edge {
             // A partner can only discover the site's edges by polling nodes.
             let listed =
                 if self.is_partner() { self.instances().await } else { self.peers().await };
+            self.note_readiness();
+            self.remember_edges();
+            self.note_fixed_addresses().await;
+            self.seek_lost_edges().await;
             let mut state = self.state();
             state.roster.sweep(instant(), PEER_TIMEOUT, &listed);
+            state.accept_unconfirmed_settings(instant());
             self.inner.links.retain(|peer| state.roster.knows(peer));
             self.inner.updates.send_replace(());
             polls.extend(listed.into_iter().filter(|peer| asked.insert(*peer)).map(&poll));
@@ -287,15 +310,6 @@ impl Edge {
     /// still serves the clients that connect.
     pub async fn set_draining(&self, is_draining: bool) -> Receipt {
         self.change_presence(|presence| presence.is_draining = is_draining).await
-    }
-
-    /// Returns this edge, and then the others that it has heard from in the last five minutes.
-    pub fn roster(&self) -> Vec<EdgeStatus> {
-        let state = self.state();
-        let partner = self.inner.partner.as_ref().map(|ticket| ticket.name().to_owned());
-        let own = self.presence(&state).status(self.inner.node.id(), partner);
-        let others = state.roster.statuses().filter(|other| state.is_member(&other.peer));
-        [own].into_iter().chain(others).collect()
     }
 
     /// Waits until the other edges have told this edge about the write requests that it missed, or

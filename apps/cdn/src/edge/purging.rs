@@ -272,11 +272,11 @@ impl Edge {
             records.push((row.clone(), Record::Purged { scope, is_soft, at }));
             stamps.push((row, at));
         }
-        let mut batch = self.inner.records.batch();
+        let mut batch = self.records().batch();
         for (row, record) in &records {
             batch = batch.put(row, record)?;
         }
-        self.inner.records.write(batch).await?;
+        self.records().write(batch).await?;
         let _applying = self.applying();
         let mut counts: Vec<usize> =
             records.into_iter().map(|(row, record)| self.apply(row, record)).collect();
@@ -303,7 +303,7 @@ impl Edge {
             old.map(|(row, _)| row.clone()).collect()
         };
         for row in old {
-            self.inner.records.remove(&row).await?;
+            self.records().remove(&row).await?;
         }
         Ok(())
     }

@@ -8,14 +8,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use aether_mesh::PeerId;
+use aether_mesh::{Multiaddr, PeerId};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::partners::Secret;
+use super::{
+    partners::Secret,
+    readiness::{NameStates, Obstacle},
+};
 
 /// The time after which a silent edge is forgotten.
 const RETENTION: Duration = Duration::from_secs(300);
+/// How long a change that another edge has may take to arrive.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A point on the earth, in degrees. As text, latitude and longitude: `52.52,13.40`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -54,13 +59,13 @@ pub struct Location {
     pub place: Option<Place>,
 }
 
-/// Whether an edge accepts clients.
+/// Whether an edge should get clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EdgeState {
-    /// The edge accepts clients.
+    /// The edge is able to serve.
     Ready,
-    /// The edge has no source or no location yet.
+    /// The edge has no settings, no source or no location yet.
     Starting,
     /// The edge still serves requests, but should get no new clients.
     Draining,
@@ -70,6 +75,8 @@ pub enum EdgeState {
     Silent,
     /// The edge runs an earlier release, which doesn't report its state.
     Unknown,
+    /// The edge runs, but its [obstacles](EdgeStatus::obstacles) keep it from serving.
+    Unable,
 }
 
 /// An edge of a site, as another one sees it.
@@ -78,13 +85,38 @@ pub enum EdgeState {
 pub struct EdgeStatus {
     /// The edge's node.
     pub peer: PeerId,
-    /// Whether the edge accepts clients.
+    /// Whether the edge should get clients.
     pub state: EdgeState,
     /// The edge's location.
     pub location: Location,
     /// The partner's name, if this is a partner's read-only edge.
     pub partner: Option<String>,
+    /// What keeps the edge from serving, as it has last reported.
+    pub obstacles: Vec<Obstacle>,
+    /// The names that the edge can't serve, whatever else keeps it from serving.
+    pub unserved: BTreeMap<String, Obstacle>,
+    /// Whether the edge holds all published files, or `None` if it doesn't say: the site has an
+    /// origin, or the edge runs an earlier release.
+    pub holds_files: Option<bool>,
+    /// Whether the edge answers DNS for the site.
+    pub answers_dns: bool,
 }
+
+#[cfg(all(any(test, fuzzing), feature = "dns"))]
+impl EdgeStatus {
+    pub(crate) fn example(peer: PeerId, obstacle: Option<Obstacle>) -> Self {
+        let presence = Presence {
+            location: Some(Location::default()),
+            has_origin: true,
+            obstacles: obstacle.into_iter().collect(),
+            ..Presence::default()
+        };
+        presence.status(peer, None, None)
+    }
+}
+
+/// The row and the number of a purge. Every change of a site ends with one.
+pub(super) type Change = (String, u64);
 
 /// The status that an edge reports about itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -93,18 +125,52 @@ pub(super) struct Presence {
     /// A change counter, used to detect stale messages.
     pub(super) version: u64,
     pub(super) location: Option<Location>,
+    /// Whether an edge of an earlier release, which knows no obstacles, should name this one.
     pub(super) has_origin: bool,
     pub(super) is_draining: bool,
+    /// What keeps the edge from serving any name.
+    pub(super) obstacles: Vec<Obstacle>,
+    pub(super) names: NameStates,
+    /// The id of the folder that the edge serves, and whether it holds all of it.
+    pub(super) files: Option<(String, bool)>,
+    pub(super) answers_dns: bool,
+    /// The edge's mesh addresses whose ports are in its settings, without its peer id.
+    pub(super) fixed_addresses: Vec<Multiaddr>,
 }
 
 impl Presence {
-    pub(super) fn status(&self, peer: PeerId, partner: Option<String>) -> EdgeStatus {
-        let state = match self {
-            Self { is_draining: true, .. } => EdgeState::Draining,
-            Self { has_origin: true, location: Some(_), .. } => EdgeState::Ready,
-            _ => EdgeState::Starting,
+    /// Returns the edge's status for one name, or else for the site.
+    pub(super) fn status(
+        &self,
+        peer: PeerId,
+        partner: Option<String>,
+        name: Option<&str>,
+    ) -> EdgeStatus {
+        let mut obstacles = self.obstacles.clone();
+        if !self.has_origin && obstacles.is_empty() && self.names == NameStates::default() {
+            obstacles.push(Obstacle::NoSource);
+        }
+        obstacles.extend(match name {
+            Some(name) => self.names.obstacle(name),
+            None => self.names.obstacle_to_all(),
+        });
+        let state = match obstacles[..] {
+            _ if self.is_draining => EdgeState::Draining,
+            [Obstacle::NoSettings | Obstacle::NoSource, ..] => EdgeState::Starting,
+            _ if self.location.is_none() => EdgeState::Starting,
+            [] => EdgeState::Ready,
+            _ => EdgeState::Unable,
         };
-        EdgeStatus { peer, state, location: self.location.clone().unwrap_or_default(), partner }
+        EdgeStatus {
+            peer,
+            state,
+            location: self.location.clone().unwrap_or_default(),
+            partner,
+            obstacles,
+            unserved: self.names.unserved(name),
+            holds_files: self.files.as_ref().map(|(_, is_held)| *is_held),
+            answers_dns: self.answers_dns,
+        }
     }
 }
 
@@ -121,6 +187,22 @@ struct Peer {
     is_synced: bool,
     /// The name and secret of the partner that the edge authenticated as.
     partner: Option<(String, Secret)>,
+    /// A change that the edge had and this one lacked, and since when that is known.
+    awaited: Option<(Change, Instant)>,
+}
+
+impl Peer {
+    fn new(now: Instant) -> Self {
+        Self {
+            heard: now,
+            answers: false,
+            presence: None,
+            cursor: Cursor::default(),
+            is_synced: false,
+            partner: None,
+            awaited: None,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -129,9 +211,7 @@ pub(super) struct Roster(BTreeMap<PeerId, Peer>);
 impl Roster {
     /// Records a call or reply from an edge, with its incarnation and status if it sent them.
     pub(super) fn hear(&mut self, now: Instant, id: PeerId, told: Option<(u64, Presence)>) {
-        let (cursor, presence, partner) = Default::default();
-        let new = Peer { heard: now, answers: true, presence, cursor, is_synced: false, partner };
-        let peer = self.0.entry(id).or_insert(new);
+        let peer = self.0.entry(id).or_insert_with(|| Peer::new(now));
         (peer.heard, peer.answers) = (now, true);
         let Some((incarnation, presence)) = told else {
             (peer.presence, peer.is_synced) = (None, true);
@@ -143,6 +223,50 @@ impl Roster {
         if peer.presence.as_ref().is_none_or(|known| known.version <= presence.version) {
             peer.presence = Some(presence);
         }
+    }
+
+    /// Adds an edge that this one knew before it restarted. It is silent until it is heard.
+    pub(super) fn recall(&mut self, now: Instant, id: PeerId, location: Location) {
+        let location = Some(location);
+        let presence = Some(Presence { location, has_origin: true, ..Presence::default() });
+        self.0.entry(id).or_insert(Peer { presence, ..Peer::new(now) });
+    }
+
+    /// Notes an edge's latest change, unless this one still `lacks` an earlier one of that edge.
+    pub(super) fn expect(
+        &mut self,
+        now: Instant,
+        id: &PeerId,
+        latest: Option<Change>,
+        lacks: impl Fn(&Change) -> bool,
+    ) {
+        let Some(peer) = self.0.get_mut(id) else { return };
+        if !peer.awaited.as_ref().is_some_and(|(change, _)| lacks(change)) {
+            peer.awaited = latest.filter(lacks).map(|change| (change, now));
+        }
+    }
+
+    /// Returns the changes that responsive edges had before this one. With a time, returns only
+    /// those that should have arrived by then.
+    pub(super) fn awaited(&self, by: Option<Instant>) -> impl Iterator<Item = &Change> {
+        let peers = self.0.values().filter(|peer| peer.answers);
+        let awaited = peers.filter_map(|peer| peer.awaited.as_ref());
+        let is_due = move |since: Instant| by.is_none_or(|now| now >= since + CHANGE_TIMEOUT);
+        awaited.filter(move |(_, since)| is_due(*since)).map(|(change, _)| change)
+    }
+
+    /// Returns what each edge has last reported.
+    pub(super) fn presences(&self) -> impl Iterator<Item = (&PeerId, &Presence)> {
+        self.0.iter().filter_map(|(id, peer)| Some((id, peer.presence.as_ref()?)))
+    }
+
+    /// Returns the responsive edges that hold all files of a folder.
+    pub(super) fn holders(&self, folder: &str) -> impl Iterator<Item = PeerId> {
+        let holds = move |presence: &Presence| {
+            presence.files.as_ref().is_some_and(|(id, is_held)| *is_held && id == folder)
+        };
+        let holders = self.presences().filter(move |(id, told)| self.answers(id) && holds(told));
+        holders.map(|(id, _)| *id)
     }
 
     /// Notes that all writes of an edge up to a cursor are known.
@@ -197,16 +321,17 @@ impl Roster {
 
     /// Returns the known edges that haven't announced that they are stopping.
     pub(super) fn missed(&self) -> impl Iterator<Item = PeerId> {
-        let statuses = self.statuses();
+        let statuses = self.statuses(None);
         let is_leaving = |state| matches!(state, EdgeState::Draining | EdgeState::Stopped);
         statuses.filter(move |status| !is_leaving(status.state)).map(|status| status.peer)
     }
 
-    pub(super) fn statuses(&self) -> impl Iterator<Item = EdgeStatus> {
-        self.0.iter().map(|(id, peer)| {
+    /// Returns each edge's status for one name, or else for the site.
+    pub(super) fn statuses(&self, name: Option<&str>) -> impl Iterator<Item = EdgeStatus> {
+        self.0.iter().map(move |(id, peer)| {
             let partner = peer.partner.as_ref().map(|(name, _)| name.clone());
-            let mut status =
-                peer.presence.as_ref().unwrap_or(&Presence::default()).status(*id, partner);
+            let unknown = Presence { has_origin: true, ..Presence::default() };
+            let mut status = peer.presence.as_ref().unwrap_or(&unknown).status(*id, partner, name);
             status.state = match status.state {
                 EdgeState::Draining if !peer.answers => EdgeState::Stopped,
                 _ if !peer.answers => EdgeState::Silent,
@@ -231,7 +356,7 @@ mod tests {
         let hear = |roster: &mut Roster, incarnation, version, is_draining| {
             let presence = Presence { version, is_draining, ..Presence::default() };
             roster.hear(now, peer, Some((incarnation, presence)));
-            roster.statuses().next().unwrap().state
+            roster.statuses(None).next().unwrap().state
         };
         assert_eq!(hear(&mut roster, 1, 2, true), EdgeState::Draining);
         assert_eq!(hear(&mut roster, 1, 1, false), EdgeState::Draining);
@@ -243,5 +368,21 @@ mod tests {
         assert_eq!((roster.answers(&peer), roster.missed().count()), (false, 1));
         roster.sweep(now + RETENTION, Duration::ZERO, &[]);
         assert!(!roster.knows(&peer));
+    }
+
+    #[test]
+    fn a_stream_of_newer_changes_hides_none_that_never_arrives() {
+        let mut roster = Roster::default();
+        let start = instant();
+        let peer = PeerId::random();
+        roster.hear(start, peer, Some((1, Presence::default())));
+        for second in 0..5 {
+            let now = start + Duration::from_secs(second);
+            roster.expect(now, &peer, Some(("purged".to_owned(), second)), |_| true);
+            assert_eq!(roster.awaited(Some(now)).count(), 0);
+        }
+        assert_eq!(roster.awaited(Some(start + CHANGE_TIMEOUT)).count(), 1);
+        roster.lose(&peer);
+        assert_eq!(roster.awaited(None).count(), 0);
     }
 }

@@ -1,5 +1,7 @@
 //! Changes to a site's source and its maintenance page.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -10,6 +12,8 @@ use crate::purge::{Purge, Scope};
 
 /// Maximum size of a maintenance page, in bytes.
 pub(super) const MAX_PAGE: usize = 48 << 10;
+/// How long the other edges get to fetch a folder before it becomes the source.
+const SPREAD_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The source of a site's content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,14 +62,61 @@ pub struct Receipt {
 }
 
 impl Edge {
-    /// Sets the site's source on all edges, and purges the whole site.
+    /// Sets the site's source on all edges, and purges the whole site. For a folder, the other
+    /// edges first get up to 15 seconds to fetch it: [`publish_folder`](Self::publish_folder) waits
+    /// until they have.
     ///
     /// # Errors
     /// Fails if the source is invalid, or this node may not write to the space.
     pub async fn set_source(&self, source: Source) -> Result<Receipt, EdgeError> {
+        self.check_may_write()?;
         self.build_origin(&source)?;
+        if let Source::Files(id) = &source
+            && let Ok(root) = id.parse()
+            && self.inner.node.blobs().collection(root).await.is_ok()
+        {
+            // The edges go on fetching the files afterwards.
+            let _ = tokio::time::timeout(SPREAD_TIMEOUT, self.spread(root, None, drop)).await;
+        }
+        self.switch_source(source).await
+    }
+
+    pub(super) async fn switch_source(&self, source: Source) -> Result<Receipt, EdgeError> {
         let purge = Purge { scope: Scope::All, is_soft: false };
         self.publish(vec![(SOURCE.to_owned(), Record::Source(source))], purge).await
+    }
+
+    /// Gives the site a source that yields to any that another edge has set or suggested before.
+    #[cfg(feature = "hosting")]
+    pub(crate) async fn suggest_source(&self, source: Source) -> Result<(), EdgeError> {
+        self.check_may_write()?;
+        self.build_origin(&source)?;
+        let row = super::state::FIRST_SOURCE.to_owned();
+        let record = Record::FirstSource(source);
+        self.records().put(&row, &record).await?;
+        self.apply(row, record);
+        Ok(())
+    }
+
+    /// Turns a source that was only suggested into the site's own, which partners get.
+    pub(super) async fn settle_source(&self) -> Result<(), EdgeError> {
+        let is_suggested = !self.state().has_source_row;
+        if let Some(source) = self.source().filter(|_| is_suggested) {
+            let record = Record::Source(source);
+            self.records().put(&SOURCE.to_owned(), &record).await?;
+            self.apply(SOURCE.to_owned(), record);
+        }
+        Ok(())
+    }
+
+    /// Publishes records that outdate no stored response.
+    #[cfg(feature = "dns")]
+    pub(super) async fn publish_settings(
+        &self,
+        records: Vec<(String, Record)>,
+    ) -> Result<Receipt, EdgeError> {
+        let scope = Scope::Address("/#".to_owned());
+        self.publish(records, Purge { scope, is_soft: false }).await
     }
 
     /// Makes all edges answer every request with this HTML page and status 503. `None` ends

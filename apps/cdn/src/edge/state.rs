@@ -6,23 +6,27 @@ use std::{
 };
 
 use aether_core::Domain;
-use aether_crdt::{Changed, LookupError, Watch};
-use aether_mesh::PeerId;
+use aether_crdt::LookupError;
+use aether_mesh::{Multiaddr, PeerId};
 use aether_store::{Batch, Durability};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Edge, EdgeError, PathRule, SiteOrigin, Source,
+    DnsRecord, Edge, EdgeError, PathRule, SiteOrigin, Source,
     claims::Claims,
+    copies::Copies,
+    dns_records::DnsRecords,
     edge_row,
     origin::Given,
     partners::{PARTNER, Secret},
     path_rules::{CompiledRule, RuleSet, StoredRule},
-    roster::{Presence, Roster},
+    readiness::Condition,
+    roster::{Change, Location, Presence, Roster},
     writes::Writes,
 };
 use crate::{
+    clock::instant,
     forwarding::Visitor,
     purge::{Purge, Scope},
 };
@@ -30,6 +34,8 @@ use crate::{
 const PURGE: Domain = Domain::new("aether 2026-12 cdn purge v1");
 /// Key of the row that holds the site's source.
 pub(super) const SOURCE: &str = "source";
+/// Key of the row that holds the source which a site has until it is given one.
+pub(super) const FIRST_SOURCE: &str = "first source";
 /// Key of the row that holds the maintenance page.
 pub(super) const MAINTENANCE: &str = "maintenance";
 /// Key prefix of the rows that hold rules. The rest of the key is the rule's own.
@@ -57,6 +63,10 @@ pub(super) enum Record {
     PathRule(StoredRule),
     /// The secret of the partner in the row's key, or `None` if its ticket was revoked.
     Partner(Option<Secret>),
+    /// A fixed DNS record, or `None` if it was removed.
+    Dns(Option<DnsRecord>),
+    /// A source that counts only while the site has no other. Of concurrent ones, the earliest does.
+    FirstSource(Source),
 }
 
 /// A purge that an edge has applied.
@@ -73,6 +83,8 @@ pub struct RecentPurge {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) source: Option<(Source, SiteOrigin)>,
+    /// Whether the site has been given a source, which then replaces its first one.
+    pub(super) has_source_row: bool,
     /// The origins that the program has put behind this edge.
     pub(super) given: Given,
     /// The rules, by their keys.
@@ -85,6 +97,8 @@ pub(super) struct State {
     pub(super) edges: BTreeSet<String>,
     /// Applied purges, by row key.
     pub(super) purged: BTreeMap<String, AppliedPurge>,
+    /// The purge that was applied last.
+    pub(super) latest: Option<Change>,
     /// Digest of the source, rules and purges: edges with equal digests agree on them.
     pub(super) digest: u64,
     /// The secrets of the invited partners, by name.
@@ -92,6 +106,13 @@ pub(super) struct State {
     /// This edge's own status, and the status reported by the others.
     pub(super) presence: Presence,
     pub(super) roster: Roster,
+    /// The other edges as they were last written to the disk.
+    pub(super) remembered: Vec<(PeerId, Location)>,
+    /// The addresses at which this edge has looked for lost edges.
+    pub(super) sought: Vec<Multiaddr>,
+    pub(super) condition: Condition,
+    pub(super) copies: Copies,
+    pub(super) dns: DnsRecords,
     pub(super) claims: Claims,
     pub(super) writes: Writes,
     /// Where the calls of other edges' hosts go.
@@ -185,6 +206,9 @@ impl Edge {
             let row = row.to_owned();
             let at = u64::from_be_bytes(at);
             state.toggle_digest(&row, at);
+            if state.latest.as_ref().is_none_or(|(_, latest)| *latest < at) {
+                state.latest = Some((row.clone(), at));
+            }
             state.purged.insert(row, AppliedPurge { at, count: 0 });
         }
         Ok(())
@@ -208,22 +232,6 @@ impl Edge {
         drop(self.inner.node.store().try_commit(batch, Durability::Buffered));
     }
 
-    /// Applies the changes of the site's space as they come.
-    pub(super) async fn apply_changes(self, mut changes: Watch<String>) {
-        while let Some(change) = changes.next().await {
-            let applied = match change {
-                Ok(Changed::Key { key, .. }) => self.apply_row(key),
-                Ok(Changed::Rebuilt) => self.apply_all(),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = applied {
-                tracing::error!(%error, "failed to apply changes to the site's settings: this \
-                                         edge stops following them");
-                return;
-            }
-        }
-    }
-
     /// Held from reading rows until they are applied. A row that was read before this edge's own
     /// write would otherwise undo that write for a moment, after it was confirmed.
     pub(super) fn applying(&self) -> MutexGuard<'_, ()> {
@@ -233,13 +241,21 @@ impl Edge {
     pub(super) fn apply_all(&self) -> Result<(), LookupError> {
         let _applying = self.applying();
         self.apply_settings()?;
-        self.apply_each(self.inner.records.iter())
+        self.apply_each(self.records().iter())?;
+        let applied: Vec<String> = self.state().purged.keys().cloned().collect();
+        for row in applied {
+            if readable(self.records().get(&row))? == Some(None) {
+                self.forget_purge(&row);
+            }
+        }
+        Ok(())
     }
 
     /// Applies settings before a purge, so that responses aren't refetched under the old settings.
     fn apply_settings(&self) -> Result<(), LookupError> {
         let kinds = [SOURCE, MAINTENANCE, RULE].into_iter();
-        self.apply_each(kinds.flat_map(|kind| self.inner.records.prefix(kind)))
+        let records = self.records();
+        self.apply_each(kinds.flat_map(|kind| records.prefix(kind)))
     }
 
     fn apply_each(
@@ -254,9 +270,9 @@ impl Edge {
         Ok(())
     }
 
-    fn apply_row(&self, row: String) -> Result<(), LookupError> {
+    pub(super) fn apply_row(&self, row: String) -> Result<(), LookupError> {
         let _applying = self.applying();
-        match readable(self.inner.records.get(&row))? {
+        match readable(self.records().get(&row))? {
             None => {}
             Some(Some(record)) => {
                 if matches!(record, Record::Purged { .. }) {
@@ -264,15 +280,19 @@ impl Edge {
                 }
                 self.apply(row, record);
             }
-            Some(None) => {
-                let mut state = self.state();
-                if let Some(purged) = state.purged.remove(&row) {
-                    state.toggle_digest(&row, purged.at);
-                    self.persist_purge(&row, None);
-                }
-            }
+            Some(None) => self.forget_purge(&row),
         }
         Ok(())
+    }
+
+    /// Forgets a purge whose row has been removed.
+    fn forget_purge(&self, row: &str) {
+        let mut state = self.state();
+        if let Some(purged) = state.purged.remove(row) {
+            state.toggle_digest(row, purged.at);
+            state.latest.take_if(|(latest, _)| latest == row);
+            self.persist_purge(row, None);
+        }
     }
 
     /// Applies a record idempotently, and returns the number of responses purged.
@@ -303,7 +323,13 @@ impl Edge {
                 self.apply_rule(state, rule, CompiledRule::of_prefix);
             }
             Record::PathRule(rule) => self.apply_rule(state, rule.into_rule(), CompiledRule::new),
-            Record::Source(source) => self.apply_source(state, source),
+            Record::Dns(record) => state.dns.apply(row, record),
+            Record::Source(source) => {
+                state.has_source_row = true;
+                self.apply_source(state, source);
+            }
+            Record::FirstSource(_) if state.has_source_row => {}
+            Record::FirstSource(latest) => self.apply_first_source(state, &row, latest),
             Record::Purged { scope, is_soft, at } => {
                 return self.apply_purge(state, (row, at), Purge { scope, is_soft });
             }
@@ -338,19 +364,38 @@ impl Edge {
         self.inner.loops.forget();
     }
 
+    fn apply_first_source(&self, state: &mut State, row: &String, latest: Source) {
+        let source = match self.records().all(row).unwrap_or_default().into_iter().next() {
+            Some(Record::FirstSource(earliest)) => earliest,
+            _ => latest,
+        };
+        let is_other = state.source.as_ref().is_some_and(|(known, _)| *known != source);
+        self.apply_source(state, source);
+        // No purge follows this row.
+        if is_other {
+            let all = Purge { scope: Scope::All, is_soft: false };
+            self.inner.cache.purge_within(&format!("{}/", self.inner.service), &all);
+        }
+    }
+
     fn apply_source(&self, state: &mut State, source: Source) {
+        state.condition.has_unusable_source = false;
         if state.source.as_ref().is_some_and(|(known, _)| *known == source) {
             return;
         }
         let origin = match self.build_origin(&source) {
             Ok(origin) => origin,
-            Err(error) => return tracing::error!(%error, "failed to set up the site's source"),
+            Err(error) => {
+                state.condition.has_unusable_source = true;
+                return tracing::error!(%error, "failed to set up the site's source");
+            }
         };
+        state.condition.has_source_since.get_or_insert_with(instant);
         state.toggle_digest(&format!("{source:?}"), 0);
         if let Some((before, _)) = state.source.replace((source, origin)) {
             state.toggle_digest(&format!("{before:?}"), 0);
         }
-        state.presence.version += 1;
+        self.inner.poll_now.notify_one();
         self.inner.loops.forget();
     }
 
@@ -367,6 +412,7 @@ impl Edge {
         }
         state.toggle_digest(&row, at);
         self.persist_purge(&row, Some(at));
+        state.latest = Some((row.clone(), at));
         state.purged.insert(row, AppliedPurge { at, count });
         count
     }

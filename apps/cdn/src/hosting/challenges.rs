@@ -74,7 +74,7 @@ impl Owner {
         Self {
             edge: site.edge.clone(),
             is_joined: site.is_joined(),
-            shared: site.space.map("acme"),
+            shared: site.edge.space().map("acme"),
         }
     }
 }

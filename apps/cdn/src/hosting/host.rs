@@ -26,6 +26,7 @@ use super::{
     https::{Https, Redirect},
     listening::{Servers, bind},
     opening::Opener,
+    readiness::NameJudge,
     routing::Routing,
 };
 use crate::{
@@ -49,6 +50,8 @@ pub struct SiteHost {
     /// The task that answers the other edges' hosts.
     _exchange: JoinSet<()>,
     expiry: Arc<Expiry>,
+    names: NameJudge,
+    _judging: JoinSet<()>,
     drained_at: Mutex<Option<Instant>>,
     linger: Duration,
     drain_timeout: Duration,
@@ -125,8 +128,12 @@ impl SiteHost {
                 Some(Https::by_acme(&options, domains, challenges.clone(), Arc::clone(&expiry))?)
             }
         };
+        let names = NameJudge::new(&routing, https.as_ref(), &expiry, &options);
+        names.judge();
+        let mut judging = JoinSet::new();
+        judging.spawn(names.clone().run());
         if let Some(dns) = &options.dns {
-            servers.serve_dns(&routing, dns).await?;
+            servers.serve_dns(&routing, challenges.clone(), dns).await?;
         }
         let tls = https.as_ref().map(|https| https.tls.clone());
         servers.serve_sites(socket, &routing, tls, &options)?;
@@ -143,6 +150,8 @@ impl SiteHost {
             https,
             _exchange: exchange,
             expiry,
+            names,
+            _judging: judging,
             drained_at: Mutex::default(),
             linger: options.linger.unwrap_or(usual_linger),
             drain_timeout: options.drain_timeout,
@@ -178,6 +187,10 @@ impl SiteHost {
     /// Returns the additional sites, by host name in lower case.
     pub fn hosts(&self) -> BTreeMap<String, Arc<HostedSite>> {
         self.routing.by_host.borrow().clone()
+    }
+
+    pub(super) fn sites(&self) -> Vec<Arc<HostedSite>> {
+        self.routing.all()
     }
 
     /// Returns the state of each certificate.
@@ -230,6 +243,7 @@ impl SiteHost {
             if let Some(wanted) = self.domains() {
                 wanted.send_replace(domains);
             }
+            self.names.judge();
             self.announce(&sites.location).await;
             Ok(())
         })

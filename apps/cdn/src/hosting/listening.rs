@@ -1,6 +1,6 @@
 //! The servers in front of the sites: HTTP or HTTPS, the redirect to HTTPS, and DNS.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 
 use http::HeaderValue;
 use tokio::{
@@ -11,7 +11,8 @@ use tokio::{
 use tracing_appender::non_blocking::WorkerGuard;
 
 use super::{
-    DnsOptions, HostError, HostOptions, Port, access_log, https::Redirect, routing::Routing,
+    DnsOptions, HostError, HostOptions, Port, access_log, challenges::Challenges, https::Redirect,
+    routing::Routing,
 };
 use crate::{
     cache::{EdgeCache, Options},
@@ -89,9 +90,11 @@ impl Servers {
     pub(super) async fn serve_dns(
         &mut self,
         routing: &Routing,
+        challenges: Challenges,
         options: &DnsOptions,
     ) -> Result<(), HostError> {
         let mut server = NameServer::new(routing.names.subscribe()).servers(&options.servers)?;
+        server = server.challenges(Arc::new(move |domain| challenges.records(domain)));
         if let Some(file) = &options.geoip {
             server = server.places(file)?;
         }

@@ -1,4 +1,4 @@
-//! One hosted site: opening its space and its edge, and applying its configured source.
+//! One hosted site: opening its space and its edge.
 
 use std::{
     fmt,
@@ -8,9 +8,9 @@ use std::{
 
 use aether_crdt::{OpenError, Space, Spaces};
 use aether_mesh::Node;
-use aether_store::{Batch, Durability, Keyspace};
+use tokio::{task::JoinSet, time::timeout};
 
-use super::{ByHost, HostError, HostOptions, Site};
+use super::{ByHost, HostError, HostOptions, Site, configuring::Configured};
 use crate::{
     cache::EdgeCache,
     edge::{Edge, EdgeGuard, PartnerTicket, Source},
@@ -19,8 +19,8 @@ use crate::{
 /// The prefix of a ticket.
 const TICKET_PREFIX: &str = "space-";
 
-/// Time to wait for the site's source setting to arrive from another edge, before serving clients.
-const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time to wait for the site's settings to arrive from another edge, before opening the ports.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time to wait for the other edges to report the writes that this edge has missed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,6 +32,8 @@ pub struct HostedSite {
     /// The ticket or name that identifies the site in the settings.
     wanted: String,
     guard: Mutex<Option<EdgeGuard>>,
+    /// The task that applies the node's settings once the site's own have arrived.
+    configuring: Mutex<JoinSet<()>>,
 }
 
 impl fmt::Debug for HostedSite {
@@ -46,14 +48,18 @@ impl HostedSite {
         &self.edge
     }
 
-    /// Returns a ticket that lets another node become an edge with the same rights as this one.
+    /// Returns a ticket that lets another node become an edge with the same rights as this one. It
+    /// names other edges too, so it still works when this one is gone.
     ///
     /// # Errors
     /// Fails if the node has stopped.
     pub async fn ticket(&self) -> Result<String, OpenError> {
         match self.edge.partner_ticket() {
             Some(ticket) => Ok(ticket.to_string()),
-            None => Ok(self.space.ticket().await?.to_string()),
+            None => {
+                let ticket = self.space.ticket().await?;
+                Ok(ticket.with_seeds(self.edge.seeds_of_others().await).to_string())
+            }
         }
     }
 
@@ -64,6 +70,10 @@ impl HostedSite {
 
     pub(super) async fn catch_up(&self) {
         self.edge.wait_for_edges(CATCH_UP_TIMEOUT).await;
+        if self.edge.edges().await > 1 {
+            // A slow check is repeated in the background.
+            let _ = timeout(CATCH_UP_TIMEOUT, self.edge.check_origins()).await;
+        }
     }
 
     pub(super) async fn stop(&self) {
@@ -79,12 +89,9 @@ pub(super) struct Opener {
     node: Node,
     spaces: Spaces,
     cache: EdgeCache,
-    /// The source that the settings last specified for each site, by space id.
-    configured: Keyspace,
+    configured: Configured,
     /// The secret of the node's cluster, whose edges share their sites without a ticket.
     secret: Option<[u8; 32]>,
-    /// How the log tells an operator to change a site's source.
-    set_source: &'static str,
 }
 
 impl Opener {
@@ -94,14 +101,12 @@ impl Opener {
         cache: EdgeCache,
         options: &HostOptions,
     ) -> Result<Self, HostError> {
-        let configured = node.store().keyspace("cdn-configured")?;
         Ok(Self {
             node: node.clone(),
             spaces: spaces.clone(),
             cache,
-            configured,
+            configured: Configured::open(node, options)?,
             secret: options.cluster_secret,
-            set_source: options.wording.set_source,
         })
     }
 
@@ -120,7 +125,7 @@ impl Opener {
                 Some(site) => Arc::clone(site),
                 None => self.host(given).await?,
             };
-            if given.source.is_some() {
+            if given.source.is_some() || !self.configured.knows(&site.space)? {
                 sources.push((Arc::clone(&site), given.source.clone()));
             }
             by_host.insert(host.to_ascii_lowercase(), site);
@@ -132,46 +137,26 @@ impl Opener {
         Ok(by_host)
     }
 
-    /// Applies the source from the settings only if the setting has changed or the site has no
-    /// source, so that neither a restart nor a new edge undoes [`Edge::set_source`].
+    /// Applies the source in the node's settings to a site, now or when the site's own settings have
+    /// arrived. However long that takes, it doesn't mean that the site has none.
     pub(super) async fn configure(
         &self,
         site: &HostedSite,
         source: Option<Source>,
     ) -> Result<(), HostError> {
-        let key = site.space.id().to_string();
-        let text = serde_json::to_vec(&source).expect("a source always serializes");
-        let before = self.configured.get(key.as_bytes())?;
-        if self.secret.is_some() && before.is_none() && source.is_some() {
+        let HostedSite { edge, space, .. } = site;
+        let configuring = || site.configuring.lock().unwrap_or_else(PoisonError::into_inner);
+        *configuring() = JoinSet::new();
+        if edge.awaits_settings() {
+            let later = self.configured.clone().apply_later(space.clone(), edge.clone(), source);
+            configuring().spawn(later);
+            return Ok(());
+        }
+        if self.secret.is_some() && source.is_some() && !self.configured.knows(space)? {
             // The cluster's other edges may have been given another source since.
-            site.edge.wait_for_source(CATCH_UP_TIMEOUT).await;
+            edge.wait_for_source(CATCH_UP_TIMEOUT).await;
         }
-        let has_changed = before.as_ref().is_some_and(|before| before[..] != text[..]);
-        match (source, site.edge.source()) {
-            (Some(source), Some(current)) if source == current => {}
-            (Some(_), Some(current)) if !has_changed => {
-                let current = match current {
-                    Source::Servers { urls, .. } => urls.join(", "),
-                    Source::Files(id) => format!("the folder {id}"),
-                };
-                tracing::warn!(
-                    site = site.space.name(),
-                    "the site is served from {current}, not from the origin in this node's \
-                     settings: to change that, {}",
-                    self.set_source
-                );
-            }
-            (Some(source), _) => {
-                site.edge.set_source(source).await.map_err(HostError::Source)?;
-            }
-            (None, _) => {}
-        }
-        if before.is_none() || has_changed {
-            let mut batch = Batch::new();
-            batch.put(&self.configured, key, &text);
-            self.node.store().commit(batch, Durability::Synced).await?;
-        }
-        Ok(())
+        self.configured.apply(space, edge, source).await
     }
 
     /// Starts serving a site as an edge.
@@ -197,12 +182,14 @@ impl Opener {
             let opened = Edge::open(&self.node, &space, cache).await?;
             (space, opened)
         };
-        if is_ticket(TICKET_PREFIX) || is_ticket(PartnerTicket::PREFIX) {
-            edge.wait_for_source(SOURCE_TIMEOUT).await;
+        if is_ticket(TICKET_PREFIX) && !self.configured.knows(&space)? {
+            edge.expect_settings();
         }
+        // On timeout, the edge starts without them, and isn't ready.
+        let _ = timeout(SETTINGS_TIMEOUT, edge.settings_received()).await;
         let wanted = wanted.to_owned();
         let guard = Mutex::new(Some(guard));
-        Ok(Arc::new(HostedSite { edge, space, wanted, guard }))
+        Ok(Arc::new(HostedSite { edge, space, wanted, guard, configuring: Mutex::default() }))
     }
 
     /// Opens a site's space by name. With a secret, a new one is the same on all nodes.

@@ -1,10 +1,13 @@
 //! Which name leads to which site.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use tokio::sync::watch;
 
-use super::{HostedSite, Sites};
+use super::{HostedSite, Sites, names::SiteNames, readiness::NamedSites};
 use crate::{dns::Names, edge::Edge, server::VirtualHosts};
 
 /// The additional sites, by host name.
@@ -16,6 +19,7 @@ pub(super) struct Routing {
     pub(super) by_host: watch::Sender<ByHost>,
     pub(super) virtual_hosts: watch::Sender<VirtualHosts<Edge>>,
     pub(super) names: watch::Sender<Names>,
+    pub(super) named_sites: watch::Sender<NamedSites>,
 }
 
 impl Routing {
@@ -25,6 +29,7 @@ impl Routing {
             by_host: watch::Sender::default(),
             virtual_hosts: watch::Sender::default(),
             names: watch::Sender::default(),
+            named_sites: watch::Sender::default(),
         }
     }
 
@@ -33,19 +38,43 @@ impl Routing {
         let hosts = edges().map(|(name, edge)| (name, (edge.clone(), edge.host())));
         self.virtual_hosts.send_replace(hosts.collect());
         let own = sites.dns_names.iter().chain(&sites.domains);
-        let own =
-            own.map(|name| (name.trim_end_matches('.').to_lowercase(), self.first.edge.clone()));
-        let names: Names = own.chain(edges()).collect();
+        let own = own.map(|name| (lower_case(name), self.first.edge.clone()));
+        // A request's host selects a further site only by its whole name.
+        let further = edges().filter(|(name, _)| !name.starts_with('*'));
+        let names: Names = own.chain(further).collect();
         let mut by_site = BTreeMap::new();
         for (name, edge) in &names {
             by_site.entry(edge.host()).or_insert_with(|| (edge, Vec::new())).1.push(name.clone());
         }
         by_site.into_values().for_each(|(edge, names)| edge.set_host_names(names));
-        self.names.send_replace(names);
         self.by_host.send_replace(by_host);
+        let named =
+            |site: Arc<HostedSite>| (site.edge.clone(), self.names_of(&site, &names, sites));
+        self.named_sites.send_replace(self.all().into_iter().map(named).collect());
+        self.names.send_replace(names);
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<HostedSite>> {
-        [&self.first].into_iter().chain(self.by_host.borrow().values()).cloned().collect()
+    fn names_of(&self, site: &Arc<HostedSite>, names: &Names, sites: &Sites) -> SiteNames {
+        let (own, foreign): (Names, Names) =
+            names.clone().into_iter().partition(|(_, edge)| edge.host() == site.edge.host());
+        SiteNames {
+            own: own.into_keys().collect(),
+            domains: sites.domains.iter().map(|name| lower_case(name)).collect(),
+            foreign: foreign.into_keys().collect(),
+            is_first: Arc::ptr_eq(site, &self.first),
+            is_in_dns: !sites.location.addresses.is_empty(),
+        }
     }
+
+    /// Returns each site once, starting with the first.
+    pub(super) fn all(&self) -> Vec<Arc<HostedSite>> {
+        let mut seen = BTreeSet::new();
+        let by_host = self.by_host.borrow();
+        let all = [&self.first].into_iter().chain(by_host.values());
+        all.filter(|site| seen.insert(Arc::as_ptr(site))).cloned().collect()
+    }
+}
+
+fn lower_case(name: &str) -> String {
+    name.trim_end_matches('.').to_lowercase()
 }

@@ -20,7 +20,9 @@ impl Site {
     }
 
     /// Selects a site that exists: by [another edge's ticket](super::HostedSite::ticket), by a
-    /// [partner's ticket](crate::Edge::invite), or by the name of one of the node's spaces.
+    /// [partner's ticket](crate::Edge::invite), or by the name of one of the node's spaces. With a
+    /// ticket, the edge neither serves nor changes the site until another has given it the
+    /// settings.
     pub fn existing(ticket_or_name: impl Into<String>) -> Self {
         Self { wanted: ticket_or_name.into(), may_create: false, source: None }
     }

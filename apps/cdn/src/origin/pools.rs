@@ -92,10 +92,23 @@ impl Connections {
         Arc::clone(pools)
     }
 
-    fn pool(&self, protocols: &[&str], idle: Duration) -> Http {
+    /// Opens a connection, with its TLS handshake, and closes it again.
+    #[cfg(feature = "mesh")]
+    pub(super) async fn connect(&self) -> Result<(), crate::body::Failure> {
+        let server = self.connector.1.clone();
+        tower_service::Service::call(&mut self.connector(&["http/1.1", "h2"]), server)
+            .await
+            .map(drop)
+    }
+
+    fn connector(&self, protocols: &[&str]) -> HttpsConnector<OriginConnector> {
         let mut tls = self.tls.clone();
         tls.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         let name = Arc::new(FixedServerNameResolver::new(self.name.clone()));
+        HttpsConnector::new(self.connector.clone(), tls, false, name)
+    }
+
+    fn pool(&self, protocols: &[&str], idle: Duration) -> Http {
         let mut client = Client::builder(TokioExecutor::new());
         client.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
         let is_grpc = protocols == ["h2"];
@@ -105,7 +118,7 @@ impl Connections {
         client.http1_max_headers(MAX_FIELDS).http2_max_header_list_size(MAX_HEAD);
         client.http1_allow_obsolete_multiline_headers_in_responses(true);
         client.http1_ignore_invalid_headers_in_responses(true);
-        client.build(HttpsConnector::new(self.connector.clone(), tls, false, name))
+        client.build(self.connector(protocols))
     }
 }
 

@@ -9,6 +9,7 @@ use rustls_platform_verifier::Verifier;
 
 use super::{
     Origin, Upgrade,
+    contact::Contact,
     pools::{Connections, Http, Pools},
     translation::Translation,
 };
@@ -27,6 +28,7 @@ pub struct Upstream {
     connections: Arc<Connections>,
     base: Arc<Uri>,
     timeout: Duration,
+    contact: Arc<Contact>,
 }
 
 impl fmt::Debug for Upstream {
@@ -90,7 +92,7 @@ impl Upstream {
         };
         let name = ServerName::try_from(name.to_owned()).map_err(|_| wrong(None))?;
         let connections = Arc::new(Connections::new(base.clone(), name, tls, timeout));
-        Ok(Self { connections, base: Arc::new(base), timeout })
+        Ok(Self { connections, base: Arc::new(base), timeout, contact: Arc::default() })
     }
 
     pub(crate) const fn timeout(&self) -> Duration {
@@ -171,9 +173,31 @@ impl Upstream {
         let has_range = request.headers().contains_key(header::RANGE);
         let (request, progress) = Progress::track(request);
         let answer = progress.wait(self.timeout, client.request(request)).await;
+        self.contact.note(matches!(answer, Some(Ok(_))));
         let mut answer = answer.ok_or(TimedOut { after: self.timeout })??;
         repair(&mut answer, has_range);
         Ok(signal.attach(answer.map(Body::new)))
+    }
+}
+
+#[cfg(feature = "mesh")]
+impl Upstream {
+    /// Whether the last request ended without a response.
+    pub(crate) fn has_failed_last(&self) -> bool {
+        self.contact.failures() > 0
+    }
+
+    /// Checks that the server can be reached, at the least cost to it. A recent response is enough,
+    /// and else a connection. Only if requests keep failing, it must answer one, with any status.
+    pub(crate) async fn probe(&self) -> Result<(), Failure> {
+        const MAX_FAILURES: u32 = 3;
+        if self.contact.has_just_answered() {
+            Ok(())
+        } else if self.contact.failures() < MAX_FAILURES {
+            self.connections.connect().await
+        } else {
+            self.fetch(Request::options("/").body(Body::empty())?).await.map(drop)
+        }
     }
 }
 

@@ -14,7 +14,11 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::{edges::three, until};
+use crate::{
+    edges::{page, three},
+    until,
+    web::Web,
+};
 
 /// Returns a file in MaxMind's format in which the lower half of IPv4 is in Paris, and the upper in
 /// Seoul.
@@ -45,26 +49,32 @@ fn places() -> Vec<u8> {
     [&tree[..], &[0; 16], &paris, &seoul, b"\xab\xcd\xefMaxMind.com", &metadata].concat()
 }
 
-fn query(subnet: &str) -> Vec<u8> {
+fn query(name: &str, kind: RecordType, subnet: &str) -> Vec<u8> {
     let mut query = Message::query();
     let mut edns = Edns::new();
-    query.add_query(Query::query(Name::from_ascii("shop.example.").unwrap(), RecordType::A));
+    query.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
     edns.options_mut().insert(EdnsOption::Subnet(subnet.parse().unwrap()));
     query.set_edns(edns).to_vec().unwrap()
 }
 
-pub(crate) async fn by_tcp(server: SocketAddr, subnet: &str) -> Vec<String> {
+pub(crate) async fn ask(server: SocketAddr, name: &str, kind: RecordType, subnet: &str) -> Message {
     let mut stream = TcpStream::connect(server).await.unwrap();
-    let query = query(subnet);
+    let query = query(name, kind, subnet);
     stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).await.unwrap();
     let mut reply = vec![0; stream.read_u16().await.unwrap().into()];
     stream.read_exact(&mut reply).await.unwrap();
-    Message::from_vec(&reply).unwrap().answers.iter().map(|it| it.data.to_string()).collect()
+    Message::from_vec(&reply).unwrap()
+}
+
+pub(crate) async fn by_tcp(server: SocketAddr, subnet: &str) -> Vec<String> {
+    let reply = ask(server, "shop.example.", RecordType::A, subnet).await;
+    reply.answers.iter().map(|record| record.data.to_string()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_get_the_nearest_edge_that_is_ready() {
-    let edges = three("cdn names", Source::server("http://127.0.0.1:1")).await;
+    let web = Web::new(page).await;
+    let edges = three("cdn names", Source::server(&web.address())).await;
     for (number, place) in ["52.5,13.4", "35.7,139.7", "1.3,103.8"].into_iter().enumerate() {
         let mut location = Location::default();
         location.addresses = vec![format!("192.0.2.{number}").parse().unwrap()];
@@ -98,7 +108,10 @@ async fn clients_get_the_nearest_edge_that_is_ready() {
     let mut reply = [0; 512];
     let mut is_truncated = async |queries| {
         for _ in 0..queries {
-            client.send_to(&query("10.0.0.0/24"), by_udp).await.unwrap();
+            client
+                .send_to(&query("shop.example.", RecordType::A, "10.0.0.0/24"), by_udp)
+                .await
+                .unwrap();
         }
         let len = client.recv(&mut reply).await.unwrap();
         Message::from_vec(&reply[..len]).unwrap().metadata.truncation

@@ -20,14 +20,20 @@ mod embedding;
 #[cfg(feature = "mesh")]
 mod histories;
 #[cfg(feature = "hosting")]
+mod hosted;
+#[cfg(feature = "hosting")]
 mod hosting;
 #[cfg(feature = "mesh")]
 mod loops;
 mod origins;
 mod privacy;
 mod proxying;
+#[cfg(feature = "hosting")]
+mod publishing;
 #[cfg(feature = "mesh")]
 mod purges;
+#[cfg(feature = "hosting")]
+mod readiness;
 #[cfg(feature = "mesh")]
 mod released;
 #[cfg(feature = "mesh")]

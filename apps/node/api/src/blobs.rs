@@ -1,6 +1,6 @@
 //! API types for blobs.
 
-mod client;
+pub(crate) mod client;
 
 use serde::{Deserialize, Serialize};
 use utoipa::{

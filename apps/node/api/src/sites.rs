@@ -1,7 +1,9 @@
 //! API types for sites.
 
 mod client;
+pub mod dns;
 pub mod edges;
+pub mod publishing;
 pub mod purges;
 pub mod rules;
 pub mod summary;

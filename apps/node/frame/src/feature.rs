@@ -94,6 +94,10 @@ pub struct Report {
     /// The reasons why the node isn't ready. They are served without authentication, so they must
     /// not contain resource names.
     pub failures: Vec<String>,
+    /// Further reasons, which no other node is free of. A load balancer should keep the node.
+    pub shared_failures: Vec<String>,
+    /// Whether the node serves clients even while it reaches no peer.
+    pub serves_alone: bool,
     /// Everything that the feature replicates by consensus.
     pub replicas: Vec<Box<dyn Replicated>>,
     pub endpoints: Vec<Endpoint>,
@@ -180,6 +184,8 @@ impl Features {
         let mut merged = Report::default();
         for report in join_all(self.iter().map(Feature::report)).await {
             merged.failures.extend(report.failures);
+            merged.shared_failures.extend(report.shared_failures);
+            merged.serves_alone |= report.serves_alone;
             merged.replicas.extend(report.replicas);
             merged.endpoints.extend(report.endpoints);
             merged.suggestions.extend(report.suggestions);

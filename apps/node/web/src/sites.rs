@@ -42,6 +42,14 @@ impl Feature for SitesFeature {
         let mut report = Report::default();
         if let Some(host) = &self.host {
             report.failures.extend(host.is_draining().then(|| "the edge is draining".to_owned()));
+            if let Some(unready) = host.unready() {
+                let failures = match unready.is_replaceable {
+                    true => &mut report.failures,
+                    false => &mut report.shared_failures,
+                };
+                failures.push(format!("the edge can't serve: {}", unready.obstacle));
+            }
+            report.serves_alone = host.can_serve_alone();
             report.endpoints.push(Endpoint {
                 protocol: "site",
                 url: host.url().to_owned(),
@@ -53,7 +61,11 @@ impl Feature for SitesFeature {
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
-        async { self.host.as_ref().map(doctor::diagnose).unwrap_or_default() }.boxed()
+        async {
+            let Some(host) = &self.host else { return Vec::new() };
+            doctor::diagnose(host).await
+        }
+        .boxed()
     }
 
     fn reloads(&self, key: &str) -> bool {

@@ -9,7 +9,7 @@ use super::{BlobEvent, BlobPin, BlobsHeld};
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
 /// Converts a path to a string for JSON.
-fn path_str(path: &Path) -> Result<&str, ClientError> {
+pub(crate) fn path_str(path: &Path) -> Result<&str, ClientError> {
     path.to_str().ok_or_else(|| ClientError::Name { name: path.to_string_lossy().into_owned() })
 }
 

@@ -169,7 +169,7 @@ impl Client {
         self.site_url(["partners", name], host)
     }
 
-    fn site_url<'a>(
+    pub(super) fn site_url<'a>(
         &self,
         suffix: impl IntoIterator<Item = &'a str>,
         host: Option<&str>,

@@ -6,7 +6,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use aether_cdn::{EdgeState, EdgeStatus, Figures, hosting::CertificateStatus};
+use aether_cdn::{EdgeState, EdgeStatus, Figures, Obstacle, hosting::CertificateStatus};
 use aether_mesh::access::Wall;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -45,7 +45,7 @@ pub struct SiteDetails {
 pub struct SiteMember {
     /// The edge's peer id.
     pub peer: String,
-    /// `ready`, `starting`, `draining`, `stopped` or `silent`; `unknown` if the edge runs an
+    /// `ready`, `starting`, `unable`, `draining`, `stopped` or `silent`; `unknown` if the edge runs an
     /// earlier release.
     pub state: String,
     /// The addresses at which clients reach the edge.
@@ -58,13 +58,45 @@ pub struct SiteMember {
     /// The name of the partner that runs the edge, if any. A partner's edge can serve the site but
     /// not change it.
     pub partner: Option<String>,
+    /// What keeps the edge from serving the site or one of its names, as it has last reported.
+    #[serde(default)]
+    pub obstacles: Vec<SiteObstacle>,
+    /// Whether the edge holds all published files; `null` if the site has an origin, or the edge
+    /// runs an earlier release.
+    #[serde(default)]
+    pub holds_files: Option<bool>,
+}
+
+/// A reason why an edge can't serve.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SiteObstacle {
+    /// `no_settings`, `no_source`, `other_site`, `no_certificate`, `behind`, `origin_down`,
+    /// `rule_origin_down` or `missing_files`. Later releases may add more.
+    pub kind: String,
+    /// The name that the edge can't serve; `null` for all names.
+    pub name: Option<String>,
+    /// The reason in words.
+    pub says: String,
+}
+
+impl SiteObstacle {
+    fn new(name: Option<String>, obstacle: Obstacle) -> Self {
+        Self { kind: obstacle.name().to_owned(), name, says: obstacle.to_string() }
+    }
 }
 
 impl From<EdgeStatus> for SiteMember {
-    fn from(EdgeStatus { peer, state, location, partner, .. }: EdgeStatus) -> Self {
+    fn from(status: EdgeStatus) -> Self {
+        let EdgeStatus { peer, state, location, partner, obstacles, unserved, .. } = status;
+        let is_general = |obstacle: &Obstacle| unserved.values().all(|named| named != obstacle);
+        let general =
+            obstacles.into_iter().filter(is_general).map(|one| SiteObstacle::new(None, one));
+        let named = unserved.iter().map(|(name, one)| SiteObstacle::new(Some(name.clone()), *one));
         let state = match state {
             EdgeState::Ready => "ready",
             EdgeState::Starting => "starting",
+            EdgeState::Unable => "unable",
             EdgeState::Draining => "draining",
             EdgeState::Stopped => "stopped",
             EdgeState::Silent => "silent",
@@ -77,6 +109,8 @@ impl From<EdgeStatus> for SiteMember {
             networks: location.networks.iter().map(ToString::to_string).collect(),
             place: location.place.map(|place| format!("{},{}", place.latitude, place.longitude)),
             partner,
+            obstacles: general.chain(named).collect(),
+            holds_files: status.holds_files,
         }
     }
 }

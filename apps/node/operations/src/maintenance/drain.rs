@@ -76,7 +76,17 @@ impl Draining<'_> {
             let name = format!("{} {}", report.kind, report.name);
             obstacles.extend(why.map(|why| output::sanitize(&format!("{name}: {why}"))));
         }
+        obstacles.extend(self.of_sites().await?.iter().map(|why| output::sanitize(why)));
         Ok(obstacles)
+    }
+
+    async fn of_sites(&self) -> anyhow::Result<Vec<String>> {
+        let sites = match self.node.client.sites().await {
+            // An earlier release doesn't say.
+            Err(ClientError::Refused(problem)) if problem.status == 404 => Vec::new(),
+            sites => self.node.explain(sites)?,
+        };
+        Ok(sites.into_iter().flat_map(|site| site.waits_for).collect())
     }
 
     async fn reports(&self) -> anyhow::Result<Vec<ReplicaHealth>> {

@@ -1,13 +1,18 @@
 //! Arguments of `aether cdn`.
 
 pub mod cache;
+mod dns;
 
-use std::path::PathBuf;
+use std::{num::NonZeroUsize, path::PathBuf, time::Duration};
 
-use aether_node_frame::{settings::Flags, terminal::Remote};
+use aether_node_frame::{
+    settings::Flags,
+    terminal::{Remote, time},
+};
 use clap::{Args, Subcommand};
 
 use self::cache::{ExplainArgs, PurgeArgs, RuleArgs};
+pub use self::dns::DnsCommand;
 
 /// Flags that `aether cdn run` adds to `aether run`. Each sets the config key named in its help.
 #[derive(Debug, Args)]
@@ -117,9 +122,12 @@ pub enum SiteCommand {
         place: SiteArgs,
     },
     /// Publish a folder on the node's machine as the site; edges serve it without an origin server
+    ///
+    /// The other edges fetch the files first, and then all switch to them. Files and folders whose
+    /// names begin with a dot are left out, except for .well-known.
     Publish {
-        /// The folder
-        folder: PathBuf,
+        #[command(flatten)]
+        what: PublishArgs,
         #[command(flatten)]
         place: SiteArgs,
     },
@@ -147,14 +155,24 @@ pub enum SiteCommand {
     },
     /// Mark this edge as not ready, remove it from DNS, and wait for DNS caches to expire
     ///
-    /// The edge keeps serving the requests that still arrive. A restart makes it ready again.
+    /// If other edges run but none is able to take over, this first waits for one. The edge keeps
+    /// serving the requests that still arrive. A restart makes it ready again.
     Drain {
         /// Stop draining, and mark the edge as ready again
         #[arg(long)]
         off: bool,
+        /// Drain even if no other edge is able to take over
+        #[arg(long, conflicts_with = "off")]
+        force: bool,
+        /// How long to wait for an edge that can take over, before exiting with 4
+        #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
+        timeout: Duration,
         #[command(flatten)]
         remote: Remote,
     },
+    /// Manage the site's fixed DNS records, such as those for mail
+    #[command(subcommand)]
+    Dns(DnsCommand),
     /// Let others run edges that serve the site, but can't change it
     #[command(subcommand)]
     Partner(PartnerCommand),
@@ -200,6 +218,22 @@ pub enum PartnerCommand {
         #[command(flatten)]
         place: SiteArgs,
     },
+}
+
+/// Arguments that say what to publish.
+#[derive(Debug, Args)]
+pub struct PublishArgs {
+    /// The folder
+    pub(crate) folder: PathBuf,
+    /// Also publish this hidden file or folder, given by name or path; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) include: Vec<String>,
+    /// Also publish all hidden files and folders
+    #[arg(long)]
+    pub(crate) hidden: bool,
+    /// Change nothing unless this many edges hold the files [default: 2, or 1 for a single edge]
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) copies: Option<NonZeroUsize>,
 }
 
 /// Arguments that select a node and one of its sites.

@@ -1,8 +1,10 @@
 //! Routes for the sites that the node serves.
 
 mod cache;
+mod dns;
 mod edges;
 mod partners;
+mod publishing;
 mod summary;
 
 use std::sync::Arc;
@@ -40,6 +42,8 @@ pub(super) fn table() -> Routes {
         .writer(routes!(cache::purge_many))
         .writer(routes!(source))
         .writer(routes!(cache::warm))
+        .admin(routes!(publishing::publish))
+        .writer(routes!(dns::list, dns::add, dns::remove))
         .writer(routes!(edges::details))
         .writer(routes!(cache::pattern))
         .writer(routes!(edges::drain))
@@ -140,6 +144,7 @@ fn find_site(api: &Api, query: &SiteMeant) -> Result<Arc<HostedSite>, Problem> {
 fn problem(error: EdgeError) -> Problem {
     let status = match &error {
         EdgeError::Upstream(_)
+        | EdgeError::DnsRecord { .. }
         | EdgeError::Files { .. }
         | EdgeError::Page
         | EdgeError::Path { .. }
@@ -147,6 +152,7 @@ fn problem(error: EdgeError) -> Problem {
         | EdgeError::PathRule { .. }
         | EdgeError::TooManyPurges { .. }
         | EdgeError::Rule { .. } => StatusCode::UNPROCESSABLE_ENTITY,
+        EdgeError::NoSettings => StatusCode::CONFLICT,
         EdgeError::OnlyServes => StatusCode::FORBIDDEN,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };

@@ -36,6 +36,9 @@ pub(super) struct Scope {
     /// node.
     #[serde(default)]
     local: bool,
+    /// Pass although the node's edge can't serve, if no other edge can either. `local` implies it.
+    #[serde(default)]
+    fail_open: bool,
 }
 
 fn respond(reasons: Vec<String>) -> HealthResponse {
@@ -77,6 +80,7 @@ pub(super) async fn live(State(api): State<Api>) -> HealthResponse {
 /// is listening (if configured to), and is connected to a peer (if it has seeds). The node must
 /// also have caught up with a majority in its broker and in each of its stores, sharded maps,
 /// groups and ledgers. The probe fails if any of those has stopped on this node, or failed to open.
+/// An edge must be able to serve, and then needs no peer.
 #[utoipa::path(get, path = "/health/ready", params(Scope), responses(
     (status = 200, body = Health),
     (status = 503, description = "The node isn't ready.", body = Health),
@@ -91,8 +95,12 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
     {
         reasons.push(full.to_string());
     }
-    let Report { failures, replicas, .. } = api.features.report().await;
+    let Report { failures, shared_failures, serves_alone, replicas, .. } =
+        api.features.report().await;
     reasons.extend(failures);
+    if !(scope.local || scope.fail_open) {
+        reasons.extend(shared_failures);
+    }
     let checks = replicas.iter().map(|replica| check_replica(&api, &**replica, scope.local));
     reasons.extend(join_all(checks).await.into_iter().flatten().collect::<BTreeSet<_>>());
     // This route is unauthenticated, so advice on fixing this appears only in `aether status` and
@@ -108,7 +116,7 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
                     .to_owned(),
             );
         }
-        if !config.seeds.is_empty() && status.connections.is_empty() {
+        if !config.seeds.is_empty() && status.connections.is_empty() && !serves_alone {
             let seeds = config.seeds.len();
             reasons.push(format!(
                 "not connected to any peer yet; trying {seeds} seeds (if they are gone for good, \

@@ -2,7 +2,7 @@
 
 use aether_node_api::sites::{
     Site, SiteRule, SiteServer, SiteSource, SiteUncached,
-    edges::{SiteDetails, SiteFigures, SiteMember, SitePattern},
+    edges::{SiteDetails, SiteFigures, SiteMember, SiteObstacle, SitePattern},
 };
 use aether_node_frame::terminal::{Common, Connected, Output, output};
 use indicatif::HumanBytes;
@@ -56,6 +56,9 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
                     .to_owned(),
             ]
         }
+        None if details.roster.first().is_some_and(awaits_settings) => {
+            vec!["not known yet: no other edge of the site has been reached".to_owned()]
+        }
         None => vec!["no source yet: see `aether cdn publish` and `aether cdn origin`".to_owned()],
     };
     lines.extend(sources.into_iter().map(|source| ("from", source)));
@@ -63,8 +66,10 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
     lines.extend(site.hosts.into_iter().map(|host| ("also", host)));
     lines.extend(details.certificates.iter().map(|certificate| ("https", certificate.summary())));
     lines.push(("edges", site.edges.to_string()));
-    let edges = details.roster.iter().enumerate();
-    lines.extend(edges.map(|(index, member)| ("edge", edge(member, index == 0))));
+    for (index, member) in details.roster.iter().enumerate() {
+        lines.push(("edge", edge(member, index == 0)));
+        lines.extend(obstacles(member).map(|obstacle| ("", obstacle)));
+    }
     lines.extend(details.partners.iter().map(|name| ("partner", partner(name, details))));
     lines.extend(figures(&details.figures));
     let size = site.bytes as f64 / f64::from(1 << 20);
@@ -94,8 +99,23 @@ fn edge(member: &SiteMember, is_self: bool) -> String {
     words.extend(member.addresses.iter().map(|address| format!("at {address}")));
     words.extend(member.networks.iter().chain(&member.place).map(|near| format!("near {near}")));
     words.extend(member.partner.iter().map(|name| format!("run by partner {name}")));
+    words.extend((member.holds_files == Some(true)).then(|| "holds the files".to_owned()));
     words.extend(is_self.then(|| "this node".to_owned()));
     words.join(", ")
+}
+
+fn awaits_settings(member: &SiteMember) -> bool {
+    member.obstacles.iter().any(|obstacle| obstacle.kind == "no_settings")
+}
+
+/// Says what keeps an edge from serving, unless it is that the site has no source.
+fn obstacles(member: &SiteMember) -> impl Iterator<Item = String> {
+    let runs = !["silent", "stopped"].contains(&member.state.as_str());
+    let shown =
+        member.obstacles.iter().filter(move |obstacle| runs && obstacle.kind != "no_source");
+    shown.map(|SiteObstacle { name, says, .. }| {
+        format!("can't serve {}: {says}", name.as_deref().unwrap_or("the site"))
+    })
 }
 
 fn figures(figures: &SiteFigures) -> Vec<(&'static str, String)> {

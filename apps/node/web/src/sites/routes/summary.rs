@@ -49,6 +49,7 @@ fn summary((site, hosts): Hosted, is_first: bool) -> SiteSummary {
         figures: edge.figures().into(),
         roster: edge.roster().into_iter().map(Into::into).collect(),
         purges: edge.recent_purges(MAX_PURGES).into_iter().map(purge).collect(),
+        waits_for: edge.needed_for(),
         _non_exhaustive: (),
     }
 }

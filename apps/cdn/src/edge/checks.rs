@@ -1,0 +1,138 @@
+//! Finding out which origin servers this edge can reach, also while it has no visitors.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::{Edge, SiteOrigin, Source, origin::ORIGIN_TIMEOUT};
+use crate::{clock::instant, origin::Upstream};
+
+/// Interval between checks while another edge could take over.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between checks at a site's only edge, where only its status depends on them.
+const LONE_INTERVAL: Duration = Duration::from_secs(10);
+/// Delay before the next check after a failed one.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Bounds on the time that a check may take. Between them, it follows the last check's time.
+const MIN_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_TIMEOUT: Duration = Duration::from_secs(8);
+/// Consecutive failed checks after which a server that was reached before counts as unreachable.
+const MAX_FAILURES: u32 = 2;
+/// Maximum number of rules' origin servers that are checked.
+const MAX_RULE_ORIGINS: usize = 32;
+
+/// The checks of one server.
+struct Check {
+    server: Upstream,
+    failures: u32,
+    /// How long the last successful check took.
+    took: Option<Duration>,
+}
+
+impl Check {
+    const fn has_failed(&self) -> bool {
+        self.failures >= if self.took.is_some() { MAX_FAILURES } else { 1 }
+    }
+
+    async fn run(&mut self) {
+        // A slow link must get its chance, but a server that has gone must be noticed soon.
+        let usual = (self.took.unwrap_or_default() * 3).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+        let limit = if self.has_failed() { MAX_TIMEOUT } else { usual };
+        let started = instant();
+        let error = match timeout(limit, self.server.probe()).await {
+            Ok(Ok(())) => {
+                self.failures = 0;
+                self.took = Some(started.elapsed());
+                return;
+            }
+            Ok(Err(error)) => {
+                let causes = std::iter::successors(error.source(), |cause| cause.source());
+                causes.last().map_or_else(|| error.to_string(), ToString::to_string)
+            }
+            Err(_) => format!("no answer within {} s", limit.as_secs()),
+        };
+        let had_failed = self.has_failed();
+        self.failures = self.failures.saturating_add(1);
+        if self.has_failed() && !had_failed {
+            let server = self.server.host();
+            tracing::warn!(?server, error, "an origin server is unreachable from this edge");
+        }
+    }
+}
+
+/// The checks of a site's origin servers, by URL.
+#[derive(Default)]
+pub(super) struct Checks(tokio::sync::Mutex<BTreeMap<String, Check>>);
+
+impl Edge {
+    /// Returns the URLs of the site's origin servers and those of its rules. A server that gets the
+    /// site's requests comes with its client, which knows how those have fared.
+    fn origin_servers(&self) -> BTreeMap<String, Option<Upstream>> {
+        let of_rules = self.path_rules().into_iter().filter_map(|rule| rule.origin);
+        let of_rules: BTreeMap<_, _> = of_rules.map(|url| (url, None)).collect();
+        let mut servers: BTreeMap<_, _> = of_rules.into_iter().take(MAX_RULE_ORIGINS).collect();
+        if let Some((Source::Servers { urls, .. }, SiteOrigin::Servers(all))) = &self.state().source
+        {
+            servers.extend(urls.iter().cloned().zip(all.servers().iter().cloned().map(Some)));
+        }
+        servers
+    }
+
+    /// Checks now which origin servers this edge can reach, and updates its
+    /// [state](Self::roster). The edge also does so by itself every few seconds.
+    pub async fn check_origins(&self) {
+        let mut checks = self.inner.checks.0.lock().await;
+        let servers = self.origin_servers();
+        checks.retain(|url, _| servers.contains_key(url));
+        for (url, server) in servers {
+            match (checks.get_mut(&url), server) {
+                (Some(check), Some(server)) => check.server = server,
+                (Some(_), None) => {}
+                (None, server) => {
+                    let server = server.or_else(|| Upstream::new(&url, ORIGIN_TIMEOUT).ok());
+                    let check = server.map(|server| Check { server, failures: 0, took: None });
+                    checks.extend(check.map(|check| (url, check)));
+                }
+            }
+        }
+        let run = async |(url, check): (&String, &mut Check)| {
+            check.run().await;
+            self.set_reachable(url, !check.has_failed());
+        };
+        join_all(checks.iter_mut().map(run)).await;
+        self.state().condition.unreachable.retain(|url| checks.contains_key(url));
+    }
+
+    fn set_reachable(&self, url: &String, is_reachable: bool) {
+        let unreachable = &mut self.state().condition.unreachable;
+        if is_reachable != unreachable.contains(url) {
+            return;
+        }
+        match is_reachable {
+            true => unreachable.retain(|known| known != url),
+            false => unreachable.push(url.clone()),
+        }
+        self.inner.poll_now.notify_one();
+    }
+
+    /// Checks the origin servers for as long as this edge runs.
+    pub(super) async fn keep_checking_origins(self) {
+        let mut last = instant();
+        loop {
+            sleep(RECHECK_INTERVAL).await;
+            let servers = self.origin_servers();
+            let is_alone = self.state().roster.cooperating().next().is_none();
+            let checks = self.inner.checks.0.lock().await;
+            let is_new = servers.keys().any(|url| !checks.contains_key(url));
+            let is_failing = checks.values().any(|check| check.failures > 0)
+                || servers.values().flatten().any(Upstream::has_failed_last);
+            drop(checks);
+            let interval = if is_alone { LONE_INTERVAL } else { INTERVAL };
+            if is_failing || is_new && !is_alone || last.elapsed() >= interval {
+                self.check_origins().await;
+                last = instant();
+            }
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Keeping a copy of the site's published files at this edge.
+//!
+//! Every edge fetches and pins the whole folder if it fits its quota, and fetches again what it
+//! loses. So a copy that is lost with its edge is replaced as soon as another edge joins. While a
+//! folder is being published, edges hold it beside the one that they serve.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+use aether_core::BlobId;
+use aether_mesh::{
+    Blobs, GetError, PeerId,
+    blobs::{BlobStatus, PinError, PinScope},
+};
+use serde::{Deserialize, Serialize};
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::sleep,
+};
+
+use super::{Edge, Source, state::State};
+use crate::clock::instant;
+
+/// How long an edge looks for a node that has a file, before it gives up.
+pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a folder is held for an edge that has stopped publishing it.
+const LEASE: Duration = Duration::from_secs(60);
+/// Interval at which a copy is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Delay before a failed download is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How an edge's copy of a folder stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum CopyState {
+    Fetching,
+    /// All files are synced to the disk, and pinned.
+    Held,
+    /// The folder doesn't fit the quota for blobs.
+    TooLarge,
+    /// No reachable node has some of the files.
+    Unavailable,
+    /// The disk refuses the files.
+    #[serde(other)]
+    Unwritable,
+}
+
+impl From<GetError> for CopyState {
+    fn from(error: GetError) -> Self {
+        tracing::debug!(%error, "failed to fetch the site's files");
+        match error {
+            GetError::Store | GetError::File(_) => Self::Unwritable,
+            _ => Self::Unavailable,
+        }
+    }
+}
+
+/// The folders that this edge holds or fetches.
+#[derive(Default)]
+pub(super) struct Copies {
+    states: BTreeMap<BlobId, CopyState>,
+    /// The folder that each edge is publishing, and when it last asked for it.
+    announced: BTreeMap<PeerId, (BlobId, Instant)>,
+}
+
+impl Copies {
+    pub(super) fn of(&self, id: &str) -> CopyState {
+        let state = id.parse().ok().and_then(|root| self.states.get(&root));
+        state.copied().unwrap_or(CopyState::Fetching)
+    }
+}
+
+impl State {
+    fn wanted_folders(&mut self, now: Instant) -> BTreeSet<BlobId> {
+        self.copies.announced.retain(|_, (_, asked)| now < *asked + LEASE);
+        let served = match &self.source {
+            Some((Source::Files(id), _)) => id.parse().ok(),
+            _ => None,
+        };
+        self.copies.announced.values().map(|(root, _)| *root).chain(served).collect()
+    }
+}
+
+impl Edge {
+    /// Starts or goes on to fetch a folder that `publisher` is about to make the site's source.
+    pub(super) fn hold(&self, publisher: PeerId, root: BlobId) -> CopyState {
+        let copies = &mut self.state().copies;
+        let before = copies.announced.insert(publisher, (root, instant()));
+        if before.is_none_or(|(known, _)| known != root) {
+            // An earlier failure says nothing about this attempt.
+            copies.states.retain(|known, state| *known != root || *state == CopyState::Held);
+            self.inner.updates.send_replace(());
+        }
+        copies.states.get(&root).copied().unwrap_or(CopyState::Fetching)
+    }
+
+    /// Returns the name under which this site's folders are pinned.
+    fn pin_name(&self) -> String {
+        self.inner.service.replace('.', "-").to_ascii_lowercase()
+    }
+
+    /// Keeps copies of the wanted folders and releases the others, for as long as this edge runs.
+    pub(super) async fn keep_copies(self) {
+        let mut updates = self.inner.updates.subscribe();
+        let mut tasks = JoinSet::new();
+        let mut running = BTreeMap::<BlobId, AbortHandle>::new();
+        let mut pinned = None;
+        loop {
+            let wanted = {
+                let mut state = self.state();
+                let wanted = state.wanted_folders(instant());
+                let states = &mut state.copies.states;
+                states.retain(|root, _| wanted.contains(root));
+                running.retain(|root, task| {
+                    let is_current = states.contains_key(root);
+                    if !is_current {
+                        task.abort();
+                    }
+                    is_current
+                });
+                for root in &wanted {
+                    states.entry(*root).or_insert(CopyState::Fetching);
+                    let start = || tasks.spawn(self.clone().keep_copy(*root));
+                    running.entry(*root).or_insert_with(start);
+                }
+                wanted
+            };
+            while tasks.try_join_next().is_some() {}
+            if pinned.as_ref() != Some(&wanted) && self.unpin_except(&wanted).await.is_ok() {
+                pinned = Some(wanted);
+            }
+            // Can't fail: `self` owns the sender.
+            let _ = updates.changed().await;
+        }
+    }
+
+    async fn unpin_except(&self, wanted: &BTreeSet<BlobId>) -> Result<(), PinError> {
+        let blobs = self.inner.node.blobs();
+        let name = self.pin_name();
+        for pin in blobs.pins().iter().filter(|pin| pin.name == name && !wanted.contains(&pin.id)) {
+            blobs.unpin(pin.id, &name).await?;
+        }
+        Ok(())
+    }
+
+    async fn keep_copy(self, root: BlobId) {
+        loop {
+            let state = self.fetch_copy(root).await.err().unwrap_or(CopyState::Held);
+            self.set_copy(root, state);
+            let has_settled = matches!(state, CopyState::Held | CopyState::TooLarge);
+            sleep(if has_settled { CHECK_INTERVAL } else { RETRY_INTERVAL }).await;
+        }
+    }
+
+    fn set_copy(&self, root: BlobId, new: CopyState) {
+        let mut state = self.state();
+        if let Some(known) = state.copies.states.get_mut(&root).filter(|known| **known != new) {
+            *known = new;
+            self.inner.poll_now.notify_one();
+        }
+    }
+
+    /// Pins a folder, and fetches what is missing of it.
+    async fn fetch_copy(&self, root: BlobId) -> Result<(), CopyState> {
+        let blobs = self.inner.node.blobs().look_for(SEARCH_TIMEOUT);
+        let download = || {
+            let state = self.state();
+            let publishers = state.copies.announced.iter().filter(|(_, (id, _))| *id == root);
+            let publishers = publishers.map(|(peer, _)| *peer);
+            let id = root.to_string();
+            let holders = state.roster.holders(&id).chain(publishers);
+            let holders = holders.filter(|peer| *peer != self.inner.node.id());
+            holders.fold(blobs.get(root), |download, peer| download.from(peer))
+        };
+        if !is_complete(&blobs, &root) {
+            self.note_loss(root);
+            download().await?;
+        }
+        let list = blobs.collection(root).await.map_err(|_| CopyState::Unavailable)?;
+        let missing = list.iter().filter(|(_, file)| !is_complete(&blobs, &file.id));
+        let missing: BTreeMap<_, _> = missing.map(|(_, file)| (file.id, file.size)).collect();
+        if !missing.is_empty() {
+            self.note_loss(root);
+            let name = self.pin_name();
+            let is_pinned = blobs.pins().iter().any(|pin| pin.id == root && pin.name == name);
+            if !is_pinned && !fits(&blobs, missing.values().copied()) {
+                return Err(CopyState::TooLarge);
+            }
+        }
+        let pinned = blobs.pin(root, &self.pin_name(), PinScope::Collection).await;
+        pinned.map_err(|_| CopyState::Unwritable)?;
+        download().with_content().await?;
+        Ok(())
+    }
+
+    fn note_loss(&self, root: BlobId) {
+        if self.state().copies.states.get(&root) == Some(&CopyState::Held) {
+            tracing::warn!(%root, "published files are missing or damaged: fetching them again");
+            self.set_copy(root, CopyState::Fetching);
+        }
+    }
+}
+
+fn is_complete(blobs: &Blobs, id: &BlobId) -> bool {
+    matches!(blobs.status(id), BlobStatus::Complete { .. })
+}
+
+/// Whether files of these sizes can be pinned, with a tenth of the quota left for other blobs.
+fn fits(blobs: &Blobs, sizes: impl Iterator<Item = u64>) -> bool {
+    const BLOCK: u64 = 4096;
+    let store = blobs.store();
+    let needed = sizes.map(|size| size.saturating_add(BLOCK)).fold(0, u64::saturating_add);
+    store.kept().saturating_add(needed) <= store.quota() / 10 * 9
+}

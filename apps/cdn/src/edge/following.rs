@@ -1,0 +1,110 @@
+//! Receiving the site's settings, and knowing whether this edge has them all.
+
+use std::{
+    collections::BTreeMap,
+    sync::PoisonError,
+    time::{Duration, Instant},
+};
+
+use aether_crdt::{Changed, LookupError, Watch};
+use aether_mesh::PeerId;
+use tokio::time::sleep;
+
+use super::{
+    Edge, PEER_TIMEOUT,
+    roster::Change,
+    state::{AppliedPurge, State},
+};
+
+/// Delay before the settings are read again after an error.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+impl State {
+    pub(super) fn lacks(&self, change: &Change) -> bool {
+        lacks(&self.purged, change)
+    }
+
+    /// Compares this edge with one of the site's own that has the settings.
+    pub(super) fn compare(
+        &mut self,
+        now: Instant,
+        peer: &PeerId,
+        digest: u64,
+        latest: Option<Change>,
+    ) {
+        let is_same = digest == self.digest;
+        let is_current = !latest.as_ref().is_some_and(|latest| self.lacks(latest));
+        if is_same || is_current && self.source.is_some() {
+            self.condition.has_caught_up = true;
+            self.condition.awaits_settings = false;
+        }
+        self.roster.expect(now, peer, latest, |change| !is_same && lacks(&self.purged, change));
+    }
+
+    /// Makes do with settings that have arrived, if no edge confirms that they are complete.
+    pub(super) fn accept_unconfirmed_settings(&mut self, now: Instant) {
+        let since = self.condition.has_source_since;
+        if since.is_some_and(|since| now >= since + PEER_TIMEOUT) {
+            self.condition.awaits_settings = false;
+        }
+    }
+}
+
+fn lacks(applied: &BTreeMap<String, AppliedPurge>, (row, at): &Change) -> bool {
+    applied.get(row).is_none_or(|purge| purge.at < *at)
+}
+
+impl Edge {
+    /// Notes that the site exists already, so that an empty space means "not heard yet".
+    pub(crate) fn expect_settings(&self) {
+        let mut state = self.state();
+        state.condition.awaits_settings = state.source.is_none();
+    }
+
+    pub(crate) fn awaits_settings(&self) -> bool {
+        self.state().condition.awaits_settings
+    }
+
+    #[cfg(feature = "hosting")]
+    pub(crate) async fn settings_received(&self) {
+        self.wait_for(|state| (!state.condition.awaits_settings).then_some(())).await;
+    }
+
+    /// Applies the changes of the site's space as they come, until the node stops. After an error,
+    /// the edge isn't ready until it has read all settings again.
+    pub(super) async fn apply_changes(self, mut changes: Watch<String>) {
+        while let Err(error) = self.apply_until_error(&mut changes).await {
+            tracing::error!(%error, "failed to read the site's settings: trying again every second");
+            self.state().condition.fails_to_follow = true;
+            loop {
+                sleep(RETRY_INTERVAL).await;
+                self.renew_space().await;
+                changes = self.records().watch(None);
+                if self.apply_all().is_ok() {
+                    break;
+                }
+            }
+            self.state().condition.fails_to_follow = false;
+        }
+    }
+
+    /// Replaces the handle of a space that was closed, if it has been reopened.
+    async fn renew_space(&self) {
+        let known = self.space();
+        if known.is_left()
+            && let Some(space) = known.current().await
+        {
+            *self.inner.space.lock().unwrap_or_else(PoisonError::into_inner) = space;
+        }
+    }
+
+    async fn apply_until_error(&self, changes: &mut Watch<String>) -> Result<(), LookupError> {
+        while let Some(change) = changes.next().await {
+            match change? {
+                Changed::Key { key, .. } => self.apply_row(key)?,
+                Changed::Rebuilt => self.apply_all()?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,132 @@
+//! What an edge keeps of the others beyond its roster: who they are over a restart, and how to reach
+//! them.
+
+use aether_mesh::{Multiaddr, PeerId};
+use aether_store::{Batch, Durability};
+use futures::future::join_all;
+
+use super::{Edge, EdgeError, EdgeState, Location, PEER_TIMEOUT};
+use crate::clock::instant;
+
+/// Maximum number of an edge's addresses at which the others look for it.
+const MAX_ADDRESSES: usize = 4;
+/// Maximum number of addresses at which this edge looks for others. The mesh never forgets one.
+const MAX_SOUGHT: usize = 64;
+/// Maximum number of other sites' edges that are asked for their names.
+const MAX_STRANGERS: usize = 16;
+
+/// Returns the port of an address such as `/ip4/192.0.2.1/tcp/4001`.
+fn port(address: &str) -> Option<&str> {
+    address.split('/').nth(4)
+}
+
+impl Edge {
+    /// Puts the edges that this one knew when it stopped into its roster. So an edge that starts
+    /// while it is cut off doesn't take itself for the whole site.
+    pub(super) fn recall_edges(&self) -> Result<(), EdgeError> {
+        let row = self.inner.known_edges.get(self.inner.service.as_bytes())?;
+        let edges: Option<Vec<(PeerId, Location)>> =
+            row.and_then(|row| ciborium::from_reader(&row[..]).ok());
+        let mut state = self.state();
+        state.remembered = edges.unwrap_or_default();
+        for (peer, location) in state.remembered.clone() {
+            state.roster.recall(instant(), peer, location);
+        }
+        Ok(())
+    }
+
+    /// Writes the site's other own edges to the disk, if they have changed.
+    pub(super) fn remember_edges(&self) {
+        let mut state = self.state();
+        let edges = state.roster.statuses(None).filter(|edge| state.is_trusted(&edge.peer));
+        let edges = edges.filter(|edge| edge.state != EdgeState::Stopped);
+        let edges: Vec<_> = edges.map(|edge| (edge.peer, edge.location)).collect();
+        let mut row = Vec::new();
+        if edges != state.remembered && ciborium::into_writer(&edges, &mut row).is_ok() {
+            let mut batch = Batch::new();
+            batch.put(&self.inner.known_edges, self.inner.service.clone(), &row);
+            if self.inner.node.store().try_commit(batch, Durability::Buffered).is_ok() {
+                state.remembered = edges;
+            }
+        }
+    }
+
+    /// Notes the mesh addresses at which this edge would listen even after losing its data.
+    pub(super) async fn note_fixed_addresses(&self) {
+        let node = &self.inner.node;
+        let listen: Vec<_> = node.config().listen.iter().map(ToString::to_string).collect();
+        let ports: Vec<_> =
+            listen.iter().filter_map(|one| port(one)).filter(|port| *port != "0").collect();
+        if ports.is_empty() {
+            return;
+        }
+        let without_id = |address: &Multiaddr| {
+            let text = address.to_string();
+            let (front, _) = text.rsplit_once("/p2p/")?;
+            let is_fixed = ports.contains(&port(front)?) && !front.contains("/p2p/");
+            front.parse().ok().filter(|_| is_fixed)
+        };
+        let addresses = node.addresses().await.unwrap_or_default();
+        let fixed = addresses.iter().filter_map(without_id).take(MAX_ADDRESSES);
+        self.state().presence.fixed_addresses = fixed.collect();
+    }
+
+    /// Has the mesh dial whoever listens where a lost edge did. An edge that has lost its data
+    /// returns with another peer id, and may know of no other edge.
+    pub(super) async fn seek_lost_edges(&self) {
+        let new: Vec<Multiaddr> = {
+            let mut state = self.state();
+            let is_lost = |peer: &PeerId| state.is_trusted(peer) && !state.roster.answers(peer);
+            let lost = state.roster.presences().filter(|(peer, _)| is_lost(peer));
+            let addresses =
+                lost.flat_map(|(_, told)| told.fixed_addresses.iter().take(MAX_ADDRESSES));
+            let new = addresses.filter(|address| !state.sought.contains(address));
+            let new: Vec<_> = new.take(MAX_SOUGHT - state.sought.len()).cloned().collect();
+            state.sought.extend_from_slice(&new);
+            new
+        };
+        if !new.is_empty() {
+            // This fails only if the node has stopped.
+            let _ = self.inner.node.dial_all(new).await;
+        }
+    }
+
+    /// Asks the edges of the mesh's other sites whether they serve one of this site's names, and
+    /// returns one that does, with the name. That is so if an edge has lost its data, and has founded
+    /// a second site because it had no ticket. Any node can claim a name, so this is only a hint.
+    pub async fn rival(&self) -> Option<(PeerId, String)> {
+        let names = self.names();
+        let node = &self.inner.node;
+        let mut strangers = node.services().await.ok().filter(|_| !names.is_empty())?;
+        strangers
+            .retain(|one| one.service.starts_with("cdn.") && one.service != self.inner.service);
+        strangers.retain(|one| one.peer != node.id());
+        let asked = strangers.iter().take(MAX_STRANGERS).map(async |one| {
+            let call = node.client(&one.service).call::<Option<String>>("serves", &names);
+            let name = call.peer(&one.peer).deadline(PEER_TIMEOUT / 2).await.ok()??;
+            names.contains(&name).then_some((one.peer, name))
+        });
+        join_all(asked).await.into_iter().flatten().next()
+    }
+
+    /// Returns the first of these names that is in this edge's settings.
+    pub(super) fn first_served(&self, mut names: Vec<String>) -> Option<String> {
+        let listed = &self.state().presence.names.listed;
+        names.retain(|name| listed.get(name).is_some_and(|state| state.is_own));
+        names.into_iter().next()
+    }
+
+    /// Returns mesh addresses of the site's other own edges: the first of each, then the second.
+    #[cfg(feature = "hosting")]
+    pub(crate) async fn seeds_of_others(&self) -> Vec<Multiaddr> {
+        let mut members = self.inner.node.members().await.unwrap_or_default();
+        let state = self.state();
+        members.retain(|member| state.is_trusted(&member.peer));
+        members.sort_by_key(|member| member.peer);
+        let seed = |turn: usize| {
+            let members = members.iter();
+            members.filter_map(move |one| one.addresses.get(turn)?.clone().with_p2p(one.peer).ok())
+        };
+        (0..4).flat_map(seed).collect()
+    }
+}

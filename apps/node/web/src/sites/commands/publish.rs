@@ -1,0 +1,91 @@
+//! `aether cdn publish`.
+
+use std::io::{self, IsTerminal as _};
+
+use aether_node_api::{
+    client::{ClientError, Events},
+    sites::{
+        SiteSource,
+        publishing::{SitePublish, SitePublishEvent, SitePublished},
+    },
+};
+use aether_node_frame::terminal::{Common, Connected, Output, output};
+use anyhow::{Context as _, bail, ensure};
+use futures::StreamExt as _;
+use indicatif::{HumanBytes, ProgressBar};
+
+use super::print_receipt;
+use crate::sites::cli::{PublishArgs, SiteArgs};
+
+/// The name under which earlier releases pinned the published files.
+const EARLIER_PIN: &str = "site";
+/// How many of the paths that were left out are named.
+const MAX_NAMED: usize = 10;
+
+pub(super) async fn publish(
+    common: &Common,
+    place: &SiteArgs,
+    args: PublishArgs,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, &place.remote)?;
+    let host = place.host.as_deref();
+    let before = node.explain(node.client.site(host).await)?.source;
+    let folder = args.folder.canonicalize();
+    let folder = folder.with_context(|| format!("folder not found: {}", args.folder.display()))?;
+    ensure!(folder.is_dir(), "{} is a file: publish the folder that contains it", folder.display());
+    let mut request = node.explain(SitePublish::new(&folder))?;
+    request.hidden = args.hidden;
+    request.include = args.include;
+    request.copies = args.copies;
+    let events = match node.client.publish_site(host, &request).await {
+        Err(ClientError::Refused(problem)) if problem.status == 404 => {
+            bail!("the node runs an earlier release, which would publish hidden files: upgrade it")
+        }
+        events => node.explain(events)?,
+    };
+    let published = follow(events).await?;
+    if let Some(SiteSource::Files(old)) = before {
+        // Only the node that published the old folder has this pin.
+        let _ = node.client.unpin_blob(&old, EARLIER_PIN).await;
+    }
+    note_left_out(&published.left_out);
+    if common.output == Output::Json {
+        return Ok(output::json(&published)?);
+    }
+    print_receipt(common.output, &published.receipt)?;
+    let SitePublished { files, holders, receipt, .. } = published;
+    Ok(output::line(&format!("{files} files held by {holders} of {} edges", receipt.edges))?)
+}
+
+async fn follow(mut events: Events<SitePublishEvent>) -> anyhow::Result<SitePublished> {
+    let bar = match io::stderr().is_terminal() {
+        true => ProgressBar::new_spinner().with_finish(indicatif::ProgressFinish::AndClear),
+        false => ProgressBar::hidden(),
+    };
+    while let Some(event) = events.next().await {
+        match event? {
+            SitePublishEvent::Reading { bytes } => {
+                bar.set_message(format!("reading the folder: {}", HumanBytes(bytes)));
+            }
+            SitePublishEvent::Copying { holders, edges } => {
+                bar.set_message(format!("copying: {holders} of {edges} edges hold the files"));
+            }
+            SitePublishEvent::Published(published) => return Ok(published),
+            SitePublishEvent::Failed { error } => bail!("{error}"),
+            _ => {}
+        }
+    }
+    bail!("the node has stopped: `aether cdn status` at another edge shows which folder is served")
+}
+
+fn note_left_out(paths: &[String]) {
+    if paths.is_empty() {
+        return;
+    }
+    let mut named = paths[..paths.len().min(MAX_NAMED)].join(", ");
+    if paths.len() > MAX_NAMED {
+        named += &format!(" and {} more", paths.len() - MAX_NAMED);
+    }
+    let named = output::sanitize(&named);
+    output::note(&format!("left out as hidden: {named}; to publish one, pass --include NAME"));
+}
