@@ -167,7 +167,14 @@ impl Edges {
                 format!("cdn purge {NEWS}")
             }
         };
-        self.must(edge, &line)?;
+        if let Err(error) = self.must(edge, &line) {
+            if !line.contains("publish") || !self.record.judge().facts.is_publisher_alone() {
+                return Err(error);
+            }
+            note(&error.to_string());
+            self.record.judge().count("folders refused for want of a second copy");
+            self.must(edge, &format!("{line} --copies 1"))?;
+        }
         self.record.judge().on_changed(change, version);
         Ok(())
     }

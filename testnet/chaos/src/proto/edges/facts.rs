@@ -176,6 +176,11 @@ impl Facts {
         self.edges[edge].is_intact() && !is_republished && !self.renews
     }
 
+    /// Whether no edge but the publisher is sure to be able to take a copy of a new folder.
+    pub(crate) fn is_publisher_alone(&self) -> bool {
+        self.edges.iter().filter(|edge| edge.is_witness).count() == 1
+    }
+
     /// Whether some edge must serve a folder that was just published: it outlives any one edge.
     pub(crate) fn must_serve_new_folder(&self) -> bool {
         let witnesses = self.edges.iter().filter(|edge| edge.is_witness);
