@@ -119,7 +119,8 @@ impl Edge {
         if let Some(labels) = rules.loop_through(&compiled, &self.host_names()) {
             let labels = labels.join(" and ");
             return refuse(format!(
-                "redirect loop: the target leads back through {labels}; change a target or a pattern"
+                "redirect loop: the target leads back through {labels}; change a target or a \
+                 pattern"
             ));
         }
         let purges = rule.affects_the_store()

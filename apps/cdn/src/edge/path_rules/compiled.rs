@@ -114,13 +114,15 @@ impl CompiledRule {
         let reason = if rule.pattern.contains('*') && rule.pattern.contains('?') {
             "a pattern with * matches only the path: remove the query string"
         } else if rule.shares_private && (rule.control.is_none() || self.forbids_sharing) {
-            "sharing private responses needs a lifetime, such as max-age=60, without private or no-store"
+            "sharing private responses needs a lifetime, such as max-age=60, without private or \
+             no-store"
         } else if rule.bypasses_cache && rule.control.is_some() {
             "a rule that bypasses the cache takes no caching directives: remove one of the two"
         } else if rule.blocks && (rule.bypasses_cache || serves.iter().any(|part| part.is_some())) {
             "a blocked request gets no further: give the other options a rule with other conditions"
         } else if self.is_conditional && !rule.ignored_parameters.is_empty() {
-            "ignored parameters change the URL that is stored and purged: set them without conditions"
+            "ignored parameters change the URL that is stored and purged: set them without \
+             conditions"
         } else {
             return Ok(());
         };

@@ -130,7 +130,8 @@ fn normal_cookie(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b";,".contains(&byte);
     if text.is_empty() || text.starts_with('=') || !text.bytes().all(is_plain) {
         return Err(format!(
-            "invalid cookie {text:?}: expected one NAME or NAME=VALUE, such as session or 'wordpress_*'"
+            "invalid cookie {text:?}: expected one NAME or NAME=VALUE, such as session or \
+             'wordpress_*'"
         ));
     }
     Ok(text.to_owned())

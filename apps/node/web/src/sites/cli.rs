@@ -149,7 +149,7 @@ pub enum SiteCommand {
     /// but no-store, private and --bypass yield only to a rule that lies inside theirs.
     Rule {
         #[command(flatten)]
-        rule: RuleArgs,
+        rule: Box<RuleArgs>,
         #[command(flatten)]
         place: SiteArgs,
     },

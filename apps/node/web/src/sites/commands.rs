@@ -42,7 +42,7 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
             let receipt = node.client.set_source(host.as_deref(), &source).await;
             print_receipt(common.output, &node.explain(receipt)?)
         }
-        SiteCommand::Rule { rule, place } => rule::run(common, &place, rule).await,
+        SiteCommand::Rule { rule, place } => rule::run(common, &place, *rule).await,
         SiteCommand::Drain { off, force, timeout, remote } => {
             let patience = (!off && !force).then_some(timeout);
             drain::drain(common, &remote, !off, patience).await

@@ -99,7 +99,10 @@ async fn set_on_earlier_release(
 /// Says what a change has replaced and dropped, and which edges can't apply it.
 fn notes(rule: &SitePattern, change: &SiteRuleChange) -> Vec<String> {
     let outdated = change.outdated.iter().map(|peer| {
-        format!("warning: edge {peer} runs an earlier release, which lacks a part of this rule: upgrade it")
+        format!(
+            "warning: edge {peer} runs an earlier release, which lacks a part of this rule: \
+             upgrade it"
+        )
     });
     let mut notes: Vec<String> = outdated.collect();
     let Some(replaced) = &change.replaced else { return notes };

@@ -10,7 +10,6 @@ use aether_node_api::{
 use axum::{
     Json,
     extract::{Query, State},
-    http::StatusCode,
 };
 
 use super::{find_site, site_host};
