@@ -1,6 +1,7 @@
 //! `aether cdn`: serving a site while its node is repeatedly killed.
 
 mod certificates;
+mod readiness;
 mod rules;
 mod running;
 

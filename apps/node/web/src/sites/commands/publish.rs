@@ -52,9 +52,9 @@ pub(super) async fn publish(
     if common.output == Output::Json {
         return Ok(output::json(&published)?);
     }
-    print_receipt(common.output, &published.receipt)?;
-    let SitePublished { files, holders, receipt, .. } = published;
-    Ok(output::line(&format!("{files} files held by {holders} of {} edges", receipt.edges))?)
+    let SitePublished { holders, receipt, .. } = published;
+    output::note(&format!("the files are held by {holders} of {} edges", receipt.edges));
+    print_receipt(common.output, &receipt)
 }
 
 async fn follow(mut events: Events<SitePublishEvent>) -> anyhow::Result<SitePublished> {
