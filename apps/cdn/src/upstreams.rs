@@ -70,7 +70,7 @@ struct Inner {
     timeout: Duration,
     started: Instant,
     state: Mutex<State>,
-    _checks: JoinSet<()>,
+    checks: Mutex<JoinSet<()>>,
 }
 
 struct State {
@@ -165,16 +165,16 @@ impl Upstreams {
         let holders = LruCache::new(MAX_VERSIONS);
         let state =
             State { balancer, requests: BTreeMap::new(), next: 0, holders, all_fail_checks: false };
-        let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
-            let mut checks = JoinSet::new();
-            if let Some(path) = health {
-                checks.spawn(run_health_checks(inner.clone(), path.into(), mark));
-            }
-            #[expect(clippy::disallowed_methods, reason = "the clock for the pure balancer")]
-            let started = Instant::now();
-            Inner { servers, timeout, started, state: Mutex::new(state), _checks: checks }
-        });
+        #[expect(clippy::disallowed_methods, reason = "the clock for the pure balancer")]
+        let started = Instant::now();
+        let state = Mutex::new(state);
+        let inner = Arc::new(Inner { servers, timeout, started, state, checks: Mutex::default() });
         inner.set_health(|_| true);
+        // Only now: a task that started while `inner` was being built would take it for dropped.
+        if let Some(path) = health {
+            let checking = run_health_checks(Arc::downgrade(&inner), path.into(), mark);
+            inner.checks.lock().unwrap_or_else(PoisonError::into_inner).spawn(checking);
+        }
         Ok(Self { inner })
     }
 
