@@ -263,6 +263,7 @@ impl Edge {
         let mut tasks = JoinSet::new();
         let span = tracing::info_span!(parent: None, "edge", service = edge.inner.service);
         tasks.spawn(edge.clone().apply_changes(changes).instrument(span.clone()));
+        tasks.spawn(edge.clone().warn_of_rival().instrument(span.clone()));
         tasks.spawn(edge.clone().keep_copies().instrument(span.clone()));
         tasks.spawn(edge.clone().keep_checking_origins().instrument(span.clone()));
         tasks.spawn(edge.clone().poll_peers().instrument(span));

@@ -60,6 +60,11 @@ impl DnsRecord {
         Ok(Self { name, kind: kind.to_string(), value, ttl: Self::DEFAULT_TTL })
     }
 
+    /// Whether the record says where its name leads.
+    pub(super) fn is_address(&self) -> bool {
+        ["A", "AAAA", "CNAME"].contains(&self.kind.as_str())
+    }
+
     /// Returns the record's data, unless a later release has stored one that this can't read.
     pub(super) fn data(&self) -> Option<RData> {
         RData::try_from_str(self.kind.parse().ok()?, &self.value).ok()
@@ -97,6 +102,8 @@ fn spell(kind: RecordType, value: &str, example: &str) -> Option<String> {
         RecordType::TXT | RecordType::CAA | RecordType::HTTPS => {
             RData::try_from_str(kind, value).ok()
         }
+        // A single label would be taken for a top-level domain.
+        RecordType::CNAME | RecordType::MX | RecordType::SRV if !value.contains('.') => None,
         // The parser would ignore further words.
         _ if words(value) != words(example) => None,
         _ => RData::try_from_str(kind, value).ok(),
@@ -138,15 +145,17 @@ pub(super) fn is_within(name: &str, zone: &str) -> bool {
 fn conflict(record: &DnsRecord, known: &[DnsRecord], steered: &[String]) -> Option<String> {
     let mut zones: Vec<&str> = steered.iter().map(|name| name.trim_start_matches("*.")).collect();
     zones.dedup();
-    let is_address = ["A", "AAAA", "CNAME"].contains(&record.kind.as_str());
     let others: Vec<_> = known.iter().filter(|other| other.row() != record.row()).collect();
     let of_name = || others.iter().filter(|other| other.name == record.name);
     let of_kind = of_name().filter(|other| other.kind == record.kind);
     let size = of_kind.map(|other| other.value.len()).sum::<usize>() + record.value.len();
     let beside_alias = of_name().find(|other| other.kind == "CNAME" || record.kind == "CNAME");
     if !zones.is_empty() && !zones.iter().any(|zone| is_within(&record.name, zone)) {
-        Some(format!("the site answers only for {}, and the names below", zones.join(", ")))
-    } else if is_address && steered.contains(&record.name) {
+        let zones = zones.join(", ");
+        Some(format!(
+            "the site answers only for {zones} and the names below: choose the name's own site"
+        ))
+    } else if record.is_address() && steered.contains(&record.name) {
         Some("this name leads to the site's edges, so it has no fixed address or CNAME".to_owned())
     } else if let Some(other) = beside_alias {
         Some(format!("a CNAME must be its name's only record: remove the {} first", other.kind))
@@ -237,6 +246,7 @@ mod tests {
             ("bücher.example", "A", "192.0.2.1"),
             ("a.example", "MX", "mail.a.example"),
             ("a.example", "MX", "10 mail.a.example 20 other.a.example"),
+            ("a.example", "MX", "10 mail"),
             ("a.example", "A", "2001:db8::1"),
             ("a.example", "CNAME", "https://b.example/"),
             ("a.example", "TXT", "\"open"),

@@ -151,6 +151,17 @@ impl<'a, Z: Zones> Zone<'a, Z> {
         Some(format!("*.{closest}")).filter(|wildcard| self.has(wildcard))
     }
 
+    /// Returns the edges that a name leads to. A name that has only other records, such as a `TXT`
+    /// record that proves who owns it, still leads where the wildcard beside it does.
+    fn edges_of(&self, owner: &str) -> Option<Vec<EdgeStatus>> {
+        self.data.edges(owner).or_else(|| {
+            let records = self.data.records(owner);
+            let has_address = records.iter().any(DnsRecord::is_address) || self.is_server(owner);
+            let (_, parent) = owner.split_once('.').filter(|_| !has_address)?;
+            self.data.edges(&format!("*.{parent}"))
+        })
+    }
+
     /// Returns a name's fixed records of a type, or else its alias, each with its TTL.
     fn fixed(&self, owner: &str, kind: RecordType) -> Vec<(u32, RData)> {
         let records = self.data.records(owner);
@@ -214,7 +225,7 @@ fn answer(
     let mut found = zone.fixed(&owner, kind);
     match kind {
         RecordType::A | RecordType::AAAA => {
-            if let Some(edges) = zones.edges(&owner) {
+            if let Some(edges) = zone.edges_of(&owner) {
                 // The next name server may know of a live edge.
                 let Some(chosen) = steer(zones, &edges, wants_v6, client, turn) else {
                     return ResponseCode::ServFail;
@@ -260,7 +271,8 @@ mod tests {
 
     const SITES: [&str; 4] =
         ["shop.example", "img.eu.shop.example", "*.users.shop.example", "empty.example"];
-    const RECORDS: [(&str, &str, &str); 6] = [
+    const RECORDS: [(&str, &str, &str); 7] = [
+        ("away.users.shop.example", "A", "192.0.2.9"),
         ("shop.example", "MX", "10 mail.shop.example"),
         ("mail.shop.example", "A", "192.0.2.25"),
         ("s1._domainkey.shop.example", "TXT", "v=DKIM1; p=a"),
@@ -385,7 +397,8 @@ mod tests {
             ("ann.users.shop.example.", A, NoError, "192.0.2.1"),
             ("ann.users.shop.example.", TXT, NoError, ""),
             ("users.shop.example.", A, NoError, ""),
-            ("own.users.shop.example.", A, NoError, ""),
+            ("own.users.shop.example.", A, NoError, "192.0.2.1"),
+            ("away.users.shop.example.", A, NoError, "192.0.2.9"),
             ("a.own.users.shop.example.", A, NXDomain, ""),
             ("_acme-challenge.users.shop.example.", TXT, NoError, "proof"),
             ("_acme-challenge.shop.example.", TXT, NXDomain, ""),

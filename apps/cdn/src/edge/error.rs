@@ -105,12 +105,18 @@ pub enum EdgeError {
         /// The underlying error.
         source: AddError,
     },
-    /// All files of the folder to publish are hidden.
-    #[error("nothing to publish in {}: it has only hidden files", path.display())]
+    /// The folder to publish has no files, or only hidden ones.
+    #[error(
+        "nothing was published: {} has {}",
+        path.display(),
+        if *hidden == 0 { "no files" } else { "only hidden files" }
+    )]
     #[non_exhaustive]
-    OnlyHidden {
+    NoFiles {
         /// The folder.
         path: PathBuf,
+        /// The number of hidden files and folders in it.
+        hidden: usize,
     },
     /// Too few edges can hold the folder to publish.
     #[error(

@@ -1,9 +1,12 @@
 //! What an edge keeps of the others beyond its roster: who they are over a restart, and how to reach
 //! them.
 
+use std::time::Duration;
+
 use aether_mesh::{Multiaddr, PeerId};
 use aether_store::{Batch, Durability};
 use futures::future::join_all;
+use tokio::time::sleep;
 
 use super::{Edge, EdgeError, EdgeState, Location, PEER_TIMEOUT};
 use crate::clock::instant;
@@ -14,6 +17,8 @@ const MAX_ADDRESSES: usize = 4;
 const MAX_SOUGHT: usize = 64;
 /// Maximum number of other sites' edges that are asked for their names.
 const MAX_STRANGERS: usize = 16;
+/// Interval at which a site's only edge asks them.
+const RIVAL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the port of an address such as `/ip4/192.0.2.1/tcp/4001`.
 fn port(address: &str) -> Option<&str> {
@@ -107,6 +112,20 @@ impl Edge {
             names.contains(&name).then_some((one.peer, name))
         });
         join_all(asked).await.into_iter().flatten().next()
+    }
+
+    /// Logs a [rival](Self::rival) of a site that has never had a second edge.
+    pub(super) async fn warn_of_rival(self) {
+        while self.state().edges.len() == 1 && !self.is_partner() {
+            if let Some((peer, name)) = self.rival().await {
+                return tracing::warn!(
+                    %peer,
+                    "another site in this mesh serves {name} too: if this edge has lost its data, \
+                     restart it with that site's ticket"
+                );
+            }
+            sleep(RIVAL_INTERVAL).await;
+        }
     }
 
     /// Returns the first of these names that is in this edge's settings.

@@ -119,7 +119,7 @@ impl Edge {
     /// stays as it was. Edges that are slow or away fetch the files later.
     ///
     /// # Errors
-    /// Fails if the folder can't be read, too few edges can hold it, or this node may not write to
+    /// Fails if the folder can't be read or is empty, too few edges can hold it, or this node may not write to
     /// the space. The site is then unchanged.
     pub async fn publish_folder(
         &self,
@@ -145,8 +145,8 @@ impl Edge {
         let added = added.map_err(|source| EdgeError::Folder { path: folder.clone(), source })?;
         let mut left_out = left_out.lock().unwrap_or_else(PoisonError::into_inner).clone();
         left_out.sort();
-        if added.files() == 0 && !left_out.is_empty() {
-            return Err(EdgeError::OnlyHidden { path: folder });
+        if added.files() == 0 {
+            return Err(EdgeError::NoFiles { path: folder, hidden: left_out.len() });
         }
         let holders = self.spread(added.id(), copies, progress).await?;
         let id = added.id().to_string();

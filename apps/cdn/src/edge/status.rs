@@ -76,27 +76,33 @@ impl Edge {
         self.state().presence.names.listed.keys().cloned().collect()
     }
 
-    /// Returns why visitors would miss this edge if it stopped now: the site has other edges that
-    /// run, but none of them could take over. A site's last edge is not waited for.
+    /// Returns what must happen before this edge may stop: the site has other edges of its own, but
+    /// none of them could take over. If all others have left, there is nothing to wait for.
     pub fn needed_for(&self) -> Vec<String> {
         let stays = |edge: &&EdgeStatus| {
-            matches!(edge.state, EdgeState::Ready | EdgeState::Starting | EdgeState::Unable)
+            edge.partner.is_none()
+                && !matches!(edge.state, EdgeState::Draining | EdgeState::Stopped)
+        };
+        let fault = |edge: &EdgeStatus| match edge.state {
+            EdgeState::Silent => Some("it doesn't answer".to_owned()),
+            _ => edge.obstacles.first().map(ToString::to_string),
         };
         let mut reasons = Vec::new();
         for (name, roster) in self.rosters() {
-            let others: Vec<_> = roster[1..].iter().filter(stays).collect();
-            if let Some(other) = others.first()
+            let others = roster[1..].iter().filter(stays);
+            let faults: Option<Vec<_>> =
+                others.map(|edge| Some((edge.peer, fault(edge)?))).collect();
+            if let Some([(peer, why), ..]) = faults.as_deref()
                 && roster[0].obstacles.is_empty()
-                && others.iter().all(|other| !other.obstacles.is_empty())
             {
                 let name = name.as_deref().unwrap_or("the site");
-                let why = format!("edge {} can't, because {}", other.peer, other.obstacles[0]);
-                reasons.push(format!("another edge to serve {name} ({why})"));
+                reasons.push(format!("another edge to serve {name} ({peer} can't: {why})"));
             }
         }
         let roster = self.roster();
-        let others: Vec<_> = roster[1..].iter().filter(stays).collect();
-        let mut copies = others.iter().filter_map(|other| other.holds_files).peekable();
+        let others =
+            roster[1..].iter().filter(stays).filter(|edge| edge.state != EdgeState::Silent);
+        let mut copies = others.filter_map(|other| other.holds_files).peekable();
         if roster[0].holds_files == Some(true) && copies.peek().is_some() && !copies.any(|has| has)
         {
             reasons.push("another edge to hold the published files".to_owned());

@@ -127,6 +127,8 @@ async fn hidden_files_are_published_only_if_asked_for() {
             assert_eq!(secret, BlobStatus::Absent, "any node of the mesh could fetch it");
         }
     }
-    let error = publish(&edge, &self::folder(&hidden[..2], "")).await.unwrap_err();
-    assert!(matches!(error, EdgeError::OnlyHidden { .. }), "{error}");
+    for paths in [&hidden[..2], &[]] {
+        let error = publish(&edge, &self::folder(paths, "")).await.unwrap_err();
+        assert!(matches!(error, EdgeError::NoFiles { .. }), "{error}");
+    }
 }

@@ -232,7 +232,9 @@ async fn an_edge_that_restarts_alone_still_misses_the_others() {
     drop(known);
     first.kill().await;
     second.kill().await;
-    let receipt = start().await.edge().purge(PURGE_ALL).await.unwrap();
+    let first = start().await;
+    assert!(first.edge().needed_for()[0].contains("doesn't answer"));
+    let receipt = first.edge().purge(PURGE_ALL).await.unwrap();
     assert_eq!((receipt.done, receipt.edges), (1, 2));
 }
 

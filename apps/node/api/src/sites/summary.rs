@@ -23,7 +23,7 @@ pub struct SiteSummary {
     /// The last 20 purges that this edge has applied, newest first. A change of the source, a rule
     /// or the maintenance page is a purge too.
     pub purges: Vec<SiteAppliedPurge>,
-    /// What must happen before this edge may stop: other edges run, but none could take over.
+    /// What must happen before this edge may stop: there are others, but none could take over.
     #[serde(default)]
     pub waits_for: Vec<String>,
     #[doc(hidden)]

@@ -76,6 +76,9 @@ async fn a_further_site_is_published_and_given_records() {
     cdn(&["publish", "www"]);
     assert!(cdn(&["status"]).contains("holds the files"));
 
+    let block = ["cdn", "rule", "/a", "--block", "--if-host", "blog.example"];
+    assert!(failure(&output(&mut node.aether(&block)), 1).contains("--host blog.example"));
+
     cdn(&["dns", "add", "blog.example", "txt", "v=spf1 -all", "--ttl", "1h"]);
     assert_eq!(cdn(&["dns", "list"]), "blog.example. 3600 TXT \"v=spf1 -all\"\n");
     let outside = ["cdn", "dns", "add", "a.example", "TXT", "a", "--host", "blog.example"];

@@ -52,9 +52,15 @@ async fn ask_around(edge: &Edge, flag: &str) -> Vec<Finding> {
     let (_, rival, hidden) = tokio::join!(checked, edge.rival(), edge.hidden_files());
     let rival = rival.map(|(peer, name)| {
         let says = format!("node {peer} serves {name} too, but for another site");
-        let advice = "if one of the two has lost its data, start it with the other's ticket: \
-                      `aether cdn run --site TICKET`";
-        problem("site", &says, Some(advice))
+        let setting = match flag.strip_prefix(" --host ") {
+            Some(host) => format!("{host}=TICKET in cdn.hosts"),
+            None => "`--site TICKET`".to_owned(),
+        };
+        let advice = format!(
+            "if one of the two has lost its data, restart it with {setting}, using the ticket that \
+             `aether cdn status{flag}` prints at the other"
+        );
+        problem("site", &says, Some(&advice))
     });
     let hidden = hidden.first().map(|example| {
         let says = format!("visitors can get {} hidden files, such as /{example}", hidden.len());
@@ -138,7 +144,12 @@ fn of_other_edges(roster: &[EdgeStatus], flag: &str) -> Vec<Finding> {
     for silent in roster.iter().filter(|edge| edge.state == EdgeState::Silent) {
         let says = format!("edge {} doesn't answer", silent.peer);
         let advice = "start it, or check the network; it is forgotten after five minutes";
-        findings.push(info("site", &says, Some(advice)));
+        // Visitors miss an edge that DNS named, unless another has taken its address.
+        let addresses = &silent.location.addresses;
+        let mut successors = roster.iter().filter(runs);
+        let is_replaced = successors.any(|edge| edge.location.addresses == *addresses);
+        let finding = if addresses.is_empty() || is_replaced { info } else { problem };
+        findings.push(finding("site", &says, Some(advice)));
     }
     let own_edges = roster.iter().filter(runs).filter(|edge| edge.partner.is_none());
     let copies: Vec<bool> = own_edges.filter_map(|edge| edge.holds_files).collect();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aether_cdn::hosting::SiteHost;
+use aether_node_api::sites::edges::SiteMember;
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, TimedOut, output};
 use anyhow::ensure;
 use tokio::time::{sleep, timeout};
@@ -41,7 +42,10 @@ async fn wait_for_others(node: &Connected, patience: Duration) -> anyhow::Result
     // If the node can't say, the request to drain shows why.
     let awaited = async || {
         let sites = node.client.sites().await.unwrap_or_default();
-        sites.iter().flat_map(|site| &site.waits_for).next().map(|why| output::sanitize(why))
+        // If no other edge runs, DNS goes on naming this one, so draining does no harm.
+        let runs = |edge: &SiteMember| ["ready", "starting", "unable"].contains(&&edge.state[..]);
+        let shared = sites.iter().filter(|site| site.roster.iter().skip(1).any(runs));
+        shared.flat_map(|site| &site.waits_for).next().map(|why| output::sanitize(why))
     };
     let Some(mut why) = awaited().await else { return Ok(()) };
     output::note(&format!("waiting for {why}"));

@@ -21,7 +21,7 @@ struct Status {
 pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &place.remote)?;
     let host = place.host.as_deref();
-    let site = node.explain(node.client.site(host).await)?;
+    let mut site = node.explain(node.client.site(host).await)?;
     // Older nodes don't provide site details, so fall back to the basic statistics.
     let details = node.client.site_details(host).await.unwrap_or_else(|_| {
         let figures = SiteFigures { hits: site.hits, misses: site.misses, ..Default::default() };
@@ -38,6 +38,14 @@ pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()
     });
     if common.output == Output::Json {
         return Ok(output::json(&Status { site, details })?);
+    }
+    for other in node.client.sites().await.unwrap_or_default() {
+        let Some(obstacle) = other.roster.first().and_then(|own| obstacles(own).next()) else {
+            continue;
+        };
+        for host in site.hosts.iter_mut().filter(|host| other.hosts.contains(host)) {
+            *host = format!("{host}; {obstacle}");
+        }
     }
     let line = |(name, text): (&str, String)| format!("{name:<10} {}", output::sanitize(&text));
     Ok(output::line(&lines(site, &details).into_iter().map(line).collect::<Vec<_>>().join("\n"))?)

@@ -1,6 +1,8 @@
 //! Routes for a site's rules, and for what its edges have cached.
 
-use aether_cdn::{Explanation, Purge};
+use std::sync::Arc;
+
+use aether_cdn::{Explanation, PathRule, Purge, hosting::HostedSite};
 use aether_node_api::{
     problem::Problem,
     sites::{
@@ -155,7 +157,21 @@ pub(super) async fn change_rule(
 ) -> Result<Json<SiteRuleChange>, Problem> {
     let site = find_site(&api, &query)?;
     let rule = rule.try_into().map_err(invalid)?;
+    check_hosts(&api, &site, &rule)?;
     Ok(Json(site.edge().change_rule(rule).await.map_err(problem)?.into()))
+}
+
+/// Refuses a rule for a host whose requests go to another site, where it would have no effect.
+fn check_hosts(api: &Api, site: &Arc<HostedSite>, rule: &PathRule) -> Result<(), Problem> {
+    let mut removal = PathRule::new(&rule.pattern);
+    removal.conditions = rule.conditions.clone();
+    let serving = site_host(api)?;
+    let is_foreign =
+        |host: &&String| serving.site(host).is_some_and(|other| !Arc::ptr_eq(&other, site));
+    match rule.conditions.hosts.iter().find(is_foreign).filter(|_| *rule != removal) {
+        Some(host) => Err(invalid(format!("{host} is another site: select it with --host {host}"))),
+        None => Ok(()),
+    }
 }
 
 /// Says for each rule whose pattern matches whether it applies to a request, or why not. Changes

@@ -88,7 +88,10 @@ fn explain(error: EdgeError) -> String {
         EdgeError::TooFewCopies { held: held @ 1.., .. } => {
             format!("; mend that, or accept fewer with --copies {held}")
         }
-        EdgeError::OnlyHidden { .. } => "; to publish those, pass --hidden".to_owned(),
+        EdgeError::NoFiles { hidden: 0, .. } => {
+            "; to close the site, run `aether cdn maintenance`".to_owned()
+        }
+        EdgeError::NoFiles { .. } => "; to publish those, pass --hidden".to_owned(),
         _ => String::new(),
     };
     format!("{:#}{advice}", anyhow::Error::from(error))
