@@ -20,7 +20,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use self::{browser::Browser, origin::Origins, record::Record, visitors::Visitors};
 use crate::{
     clock::{self, PATIENCE, note, now, until},
-    http::text,
     machine::Machine,
     proto::{
         edges::{
@@ -88,13 +87,11 @@ impl Edges {
             let causes: Vec<String> = causes.map(ToString::to_string).collect();
             self.record.judge().convict(now(), rule, causes.join(": "));
         }
-        let has_passed = self.record.judge().breaches.is_empty();
-        if !has_passed {
-            self.keep_evidence();
-        }
+        // From here on, the other threads wait for the judge.
         let record = self.record.clone();
         let mut judge = record.judge();
         judge.tally.insert("certificates issued", authority::issued());
+        let has_passed = judge.breaches.is_empty();
         let title = format!("seed {}, site of {}", self.plan.seed, judge.facts.edges());
         clock::end_history();
         for (rule, (time, detail)) in &judge.breaches {
@@ -103,6 +100,8 @@ impl Edges {
         if has_passed {
             let wait = judge.longest_wait;
             println!("{title}: ok in {:.0?}; the longest wait was {wait:.1?}", now());
+        } else {
+            self.keep_evidence();
         }
         Outcome { has_passed, tally: judge.tally.clone() }
     }
@@ -132,11 +131,7 @@ impl Edges {
         self.origins.start(0)?;
         self.record.judge().on_step(now(), Step::Join(0));
         self.join(0)?;
-        self.await_api(0)?;
-        let site = until(|| self.machines[0].api.get("/v1/cdn"))?;
-        self.ticket = Some(text(&site["ticket"])?.to_owned());
-        self.set_privacy_rules(0)?;
-        self.change(Change::Rules, 0)?;
+        self.set_up()?;
         self.record.judge().on_changed(Change::Purge, 0);
         for edge in 1..self.plan.setting.founders {
             self.record.judge().on_step(now(), Step::Join(edge));

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use super::{Edges, HEALTH_PATH, authority, origin, places};
 use crate::{
     clock::{self, PATIENCE, note, now, until},
+    http::text,
     machine::Machine,
     proto::edges::{
         Change, Outage, Source, Step,
@@ -128,19 +129,26 @@ impl Edges {
             self.must(edge, "cdn drain --off")?;
         }
         if facts.are_settings_lost() {
-            note("== the operator sets the site up again");
-            self.await_api(0)?;
-            self.set_privacy_rules(0)?;
-            self.change(Change::Rules, 0)?;
+            // That is what an edge advises when it is asked to change settings that it lacks.
+            note("== the operator starts the only edge without its ticket");
+            self.ticket = None;
+            self.record.judge().on_step(now(), Step::Restart(0));
+            self.machines[0].kill();
+            self.start(0)?;
+            self.set_up()?;
             self.change(Change::Source, 0)?;
         }
         Ok(())
     }
 
-    /// Sets a rule that is meant for public files, but matches private pages too.
-    pub(super) fn set_privacy_rules(&self, edge: usize) -> Result<()> {
-        self.must(edge, "cdn rule /my/ no-store")?;
-        self.must(edge, "cdn rule *.json max-age=600")
+    /// Takes a new site's ticket, and sets its rules. That for public files matches private pages.
+    pub(super) fn set_up(&mut self) -> Result<()> {
+        self.await_api(0)?;
+        let site = until(|| self.machines[0].api.get("/v1/cdn"))?;
+        self.ticket = Some(text(&site["ticket"])?.to_owned());
+        self.must(0, "cdn rule /my/ no-store")?;
+        self.must(0, "cdn rule *.json max-age=600")?;
+        self.change(Change::Rules, 0)
     }
 
     pub(super) fn change(&mut self, change: Change, edge: usize) -> Result<()> {

@@ -36,7 +36,7 @@ const USERS: [&str; 4] = ["ann", NOBODY, "bob", NOBODY];
 /// The time between two looks.
 const PAUSE: Duration = Duration::from_secs(1);
 /// For so long all ask for one file. Then they go on to one that nobody has visited.
-const FILE_SECONDS: u64 = 2;
+const FILE_SECONDS: u64 = 4;
 
 #[derive(Clone)]
 pub(super) struct Visitors {

@@ -7,7 +7,7 @@ use super::Change;
 /// The page that all edges store.
 pub(crate) const NEWS: &str = "/news.txt";
 /// The number of files in a published folder, beside the news.
-pub(crate) const FILES: u64 = 48;
+pub(crate) const FILES: u64 = 16;
 /// The user of public pages, and of visitors that aren't logged in.
 pub(crate) const NOBODY: &str = "nobody";
 /// The header by which a rule tells the version of the rules.
