@@ -107,7 +107,7 @@ impl SiteHost {
         let (socket, address) = bind(Port::Sites, options.listen).await?;
 
         let opener = Opener::new(node, spaces, EdgeCache::on(node, options.cache)?, &options)?;
-        let routing = Routing::new(opener.host(&sites.first).await?);
+        let routing = Routing::new(opener.host(&sites.first, &[]).await?);
         opener.configure(&routing.first, sites.first.source.clone()).await?;
         routing.set(opener.others(&sites.hosts, &routing.all()).await?, sites);
         join_all(routing.all().iter().map(|site| site.catch_up())).await;

@@ -119,12 +119,8 @@ impl Opener {
         let mut by_host = ByHost::new();
         let mut sources = Vec::new();
         for (host, given) in hosts {
-            let found =
-                known.iter().chain(by_host.values()).find(|site| site.wanted == given.wanted);
-            let site = match found {
-                Some(site) => Arc::clone(site),
-                None => self.host(given).await?,
-            };
+            let served: Vec<_> = known.iter().chain(by_host.values()).cloned().collect();
+            let site = self.host(given, &served).await?;
             if given.source.is_some() || !self.configured.knows(&site.space)? {
                 sources.push((Arc::clone(&site), given.source.clone()));
             }
@@ -159,9 +155,17 @@ impl Opener {
         self.configured.apply(space, edge, source).await
     }
 
-    /// Starts serving a site as an edge.
-    pub(super) async fn host(&self, site: &Site) -> Result<Arc<HostedSite>, HostError> {
+    /// Starts serving a site as an edge, unless it is among `served`. It may be there under its
+    /// name or another of its tickets.
+    pub(super) async fn host(
+        &self,
+        site: &Site,
+        served: &[Arc<HostedSite>],
+    ) -> Result<Arc<HostedSite>, HostError> {
         let wanted = site.wanted.as_str();
+        if let Some(same) = served.iter().find(|other| other.wanted == wanted) {
+            return Ok(Arc::clone(same));
+        }
         let may_create = site.may_create;
         let is_ticket = |prefix| !may_create && wanted.starts_with(prefix);
         // A ticket is a secret, and errors get into logs.
@@ -179,6 +183,9 @@ impl Opener {
                 true => self.spaces.join(wanted).await.map_err(missing)?,
                 false => self.open(wanted, may_create, self.secret).await.map_err(missing)?,
             };
+            if let Some(same) = served.iter().find(|other| other.space.id() == space.id()) {
+                return Ok(Arc::clone(same));
+            }
             let opened = Edge::open(&self.node, &space, cache).await?;
             (space, opened)
         };

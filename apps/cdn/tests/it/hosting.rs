@@ -96,6 +96,21 @@ async fn a_host_name_may_lead_to_the_first_site() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_that_is_served_may_be_named_by_its_ticket() {
+    let (shop, _shop_origin) = site("shop").await;
+    let (blog, _blog_origin) = site("blog").await;
+    let sites = Sites::new(shop);
+    let before = sites.clone().host("blog.example", blog);
+    let host = start("cdn named twice", &before, HostOptions::new(ANY_PORT)).await.unwrap();
+
+    let shop = Site::existing(host.first().ticket().await.unwrap());
+    let blog = Site::existing(host.site("blog.example").unwrap().ticket().await.unwrap());
+    host.reload(&sites.host("shop.example", shop).host("blog.example", blog)).await.unwrap();
+    assert_eq!(page(&host, "shop.example", None).await, "shop");
+    assert_eq!(page(&host, "blog.example", None).await, "blog");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reload_with_a_torn_ticket_changes_no_source_and_hides_the_ticket() {
     let (shop, _shop_origin) = site("shop").await;
     let (blog, _blog_origin) = site("blog").await;

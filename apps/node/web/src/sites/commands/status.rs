@@ -39,6 +39,10 @@ pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()
     if common.output == Output::Json {
         return Ok(output::json(&Status { site, details })?);
     }
+    if let Some(host) = host {
+        site.url = url_for(&site.url, host).unwrap_or(site.url);
+        site.hosts.retain(|other| !other.eq_ignore_ascii_case(host));
+    }
     for other in node.client.sites().await.unwrap_or_default() {
         let Some(obstacle) = other.roster.first().and_then(|own| obstacles(own).next()) else {
             continue;
@@ -49,6 +53,13 @@ pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()
     }
     let line = |(name, text): (&str, String)| format!("{name:<10} {}", output::sanitize(&text));
     Ok(output::line(&lines(site, &details).into_iter().map(line).collect::<Vec<_>>().join("\n"))?)
+}
+
+/// Returns the URL at which the node that serves its first site at `first` serves `host`.
+fn url_for(first: &str, host: &str) -> Option<String> {
+    let mut url = reqwest::Url::parse(first).ok()?;
+    url.set_host(Some(host)).ok()?;
+    Some(url.origin().ascii_serialization())
 }
 
 fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
