@@ -159,9 +159,12 @@ impl Facts {
         self.has_wiped && !self.edges.iter().any(|edge| edge.is_informed)
     }
 
+    /// Whether two edges can talk. While a cut lasts, no new connection is made on either side.
     pub(crate) fn reaches(&self, one: usize, other: usize) -> bool {
+        let can_dial = one == other || !self.edges.iter().any(|edge| edge.is_cut);
         let [one, other] = [one, other].map(|edge| self.edges[edge]);
-        one.is_up() && other.is_up() && one.is_cut == other.is_cut
+        let are_linked = one.is_proven && other.is_proven && one.is_cut == other.is_cut;
+        one.is_up() && other.is_up() && (can_dial || are_linked)
     }
 
     /// Whether an edge can get the latest settings, and store them.

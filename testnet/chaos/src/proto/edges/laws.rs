@@ -69,7 +69,8 @@ struct Seen {
 #[derive(Debug)]
 struct Suspicion {
     since: Duration,
-    strikes: usize,
+    /// When it was confirmed after its limit.
+    strikes: Vec<Duration>,
     /// Whether the last look has confirmed it.
     is_open: bool,
 }
@@ -361,20 +362,35 @@ impl Judge {
             self.suspicions.remove(&case);
             return;
         };
-        let new = Suspicion { since: now, strikes: 0, is_open };
+        let new = Suspicion { since: now, strikes: Vec::new(), is_open };
         let suspicion = self.suspicions.entry(case).or_insert(new);
         suspicion.is_open = is_open;
         // These causes last while all is well, so they count from the last good look. Under the
         // others, an answer that is right only at times is wrong.
-        if !is_open && [LEFT_OUT, OUTDATED, UNREADY].contains(&case.0) {
-            *suspicion = Suspicion { since: now, strikes: 0, is_open };
+        let is_about_able = [LEFT_OUT, OUTDATED, UNREADY].contains(&case.0);
+        if !is_open && is_about_able {
+            suspicion.since = now;
+            suspicion.strikes.clear();
         }
         let limit = if case.0 == MISDIRECTED { DNS_LIMIT } else { LIMIT };
         let lasted = now.saturating_sub(suspicion.since);
-        suspicion.strikes += usize::from(is_open && lasted > limit);
-        if suspicion.strikes >= STRIKES {
+        if is_open && lasted > limit && suspicion.strikes.len() < STRIKES {
+            suspicion.strikes.push(now);
+        }
+        if let Some(last) = suspicion.strikes.get(STRIKES - 1).copied()
+            && (is_about_able || self.was_unable_at(case.2, last))
+        {
             self.convict(now, case.0, format!("{detail}, after {lasted:.1?}"));
         }
+    }
+
+    /// An edge that recovers knows it before a probe shows it. So only a later probe is proof.
+    fn was_unable_at(&self, edge: usize, time: Duration) -> bool {
+        let facts = self.facts.edge(edge);
+        let probe = self.seen.get(&edge).and_then(|seen| seen.probe.as_ref());
+        facts.hindrance().is_some()
+            || facts.is_full
+            || probe.is_some_and(|(began, _)| *began >= time)
     }
 
     /// Returns an edge's last claims, if it was both probed and asked under the present facts.

@@ -87,7 +87,20 @@ fn dns_must_stop_naming_an_unable_edge_for_good() {
         claim(&mut judge, second - 5..second, 0, &[0], true);
         claim(&mut judge, second..second + 1, 0, &[0, 1], true);
     }
+    judge.on_probe(at(41), &failed(41, 1));
+    claim(&mut judge, 41..42, 0, &[0], true);
     assert_eq!(broken(&judge), [MISDIRECTED]);
+}
+
+#[test]
+fn an_edge_that_recovers_may_be_named_before_a_probe_shows_it() {
+    let mut judge = calm(2, Source::Origin);
+    judge.on_probe(at(2), &failed(2, 1));
+    claim(&mut judge, 2..20, 0, &[0], true);
+    claim(&mut judge, 20..24, 0, &[0, 1], true);
+    judge.on_probe(at(24), &served(21, 1, 1));
+    claim(&mut judge, 24..30, 0, &[0, 1], true);
+    assert_eq!(broken(&judge), []);
 }
 
 #[test]
