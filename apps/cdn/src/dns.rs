@@ -214,12 +214,20 @@ impl NameServer {
         let zones = zone::ancestors(name).flat_map(|zone| [zone.to_owned(), format!("*.{zone}")]);
         zones.filter_map(|zone| names.get(&zone).cloned()).collect()
     }
+
+    /// Returns the site whose edges can say who serves a name. Below a wildcard, that includes the
+    /// names that other edges give to a further site.
+    fn site_of(&self, name: &str) -> Option<Edge> {
+        let own = self.names.borrow().get(name).cloned();
+        own.or_else(|| {
+            self.sites_around(name).into_iter().find(|site| site.is_wrong_site_for(name))
+        })
+    }
 }
 
 impl Zones for NameServer {
     fn edges(&self, name: &str) -> Option<Vec<EdgeStatus>> {
-        let edge = self.names.borrow().get(name).cloned()?;
-        Some(edge.roster_for(name))
+        Some(self.site_of(name)?.roster_for(name))
     }
 
     fn records(&self, name: &str) -> Vec<DnsRecord> {
@@ -234,7 +242,8 @@ impl Zones for NameServer {
 
     fn has_names_within(&self, name: &str) -> bool {
         let has_site = self.names.borrow().keys().any(|known| is_within(known, name));
-        has_site || self.sites_around(name).iter().any(|site| site.has_dns_records_within(name))
+        let has = |site: &Edge| site.has_dns_records_within(name) || site.is_wrong_site_for(name);
+        has_site || self.sites_around(name).iter().any(has)
     }
 
     fn servers(&self) -> &[Name] {

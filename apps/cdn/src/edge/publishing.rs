@@ -119,8 +119,8 @@ impl Edge {
     /// stays as it was. Edges that are slow or away fetch the files later.
     ///
     /// # Errors
-    /// Fails if the folder can't be read or is empty, too few edges can hold it, or this node may not write to
-    /// the space. The site is then unchanged.
+    /// Fails if the folder can't be read or is empty, too few edges can hold it, or this node may
+    /// not write to the space. The site is then unchanged.
     pub async fn publish_folder(
         &self,
         folder: impl Into<PathBuf>,
@@ -171,6 +171,8 @@ impl Edge {
             let able = own.len() - count(Answer::Unsupported);
             let needed = copies.map_or(COPIES.min(able), NonZeroUsize::get);
             let held = count(Answer::HELD);
+            // An edge that has failed to fetch the files tries again.
+            let uncertain = count(Answer::Silent) + count(Answer::Copy(CopyState::Unavailable));
             let is_late = last_needed.elapsed() > PATIENCE;
             if held >= needed {
                 if is_late || answers.values().all(|answer| *answer != Answer::FETCHING) {
@@ -178,7 +180,7 @@ impl Edge {
                 }
             } else if held + count(Answer::FETCHING) >= needed {
                 last_needed = instant();
-            } else if is_late || held + count(Answer::FETCHING) + count(Answer::Silent) < needed {
+            } else if is_late || held + count(Answer::FETCHING) + uncertain < needed {
                 let others = own.iter().filter(|(_, answer)| *answer != Answer::HELD);
                 let reasons = others.map(|(peer, answer)| format!("{peer} {}", answer.describe()));
                 return Err(EdgeError::TooFewCopies { held, needed, reasons: reasons.collect() });

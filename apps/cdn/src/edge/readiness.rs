@@ -62,7 +62,7 @@ impl fmt::Display for Obstacle {
         f.write_str(match self {
             Self::NoSettings => "it has not received the site's settings from another edge",
             Self::NoSource => "the site has no origin or folder yet",
-            Self::OtherSite => "the name leads to another site there",
+            Self::OtherSite => "the name leads to the wrong site there",
             Self::NoCertificate => "it has no valid certificate",
             Self::Behind => "it has not applied the site's latest changes",
             Self::OriginDown => "the origin is unreachable from it, or fails its health checks",
@@ -90,13 +90,17 @@ pub(crate) struct NameState {
 pub(crate) struct NameStates {
     /// The names in the settings of any of the site's edges.
     pub(crate) listed: BTreeMap<String, NameState>,
+    /// The names that the edge gives to a further site, although this one has them too, or a
+    /// wildcard above them. Each comes with what keeps the edge from serving it there.
+    pub(crate) further: BTreeMap<String, Option<Obstacle>>,
     /// What keeps the edge from serving any other name.
     pub(crate) unlisted: Option<Obstacle>,
 }
 
 impl NameStates {
     pub(super) fn obstacle(&self, name: &str) -> Option<Obstacle> {
-        self.listed.get(name).map_or(self.unlisted, |state| state.obstacle)
+        let listed = self.listed.get(name).map(|state| state.obstacle);
+        listed.or_else(|| self.further.get(name).copied()).unwrap_or(self.unlisted)
     }
 
     /// Returns the listed names that have an obstacle, or only one of them.

@@ -126,6 +126,22 @@ impl Edge {
         names
     }
 
+    /// Returns the names that another of the site's own edges gives to a further site.
+    #[cfg(feature = "hosting")]
+    pub(crate) fn further_names_of_others(&self) -> std::collections::BTreeSet<String> {
+        let state = self.state();
+        let own = state.roster.presences().filter(|(peer, _)| state.is_trusted(peer));
+        let names = own.flat_map(|(_, presence)| presence.names.further.keys().take(MAX_NAMES));
+        names.cloned().collect()
+    }
+
+    /// Whether this edge would serve the wrong site under a name.
+    #[cfg(feature = "dns")]
+    pub(crate) fn is_wrong_site_for(&self, name: &str) -> bool {
+        let listed = &self.state().presence.names.listed;
+        listed.get(name).is_some_and(|state| state.obstacle == Some(Obstacle::OtherSite))
+    }
+
     /// Sets what this edge says about the site's names, and whether it answers DNS for them.
     #[cfg(feature = "hosting")]
     pub(crate) fn set_names(&self, names: super::NameStates, answers_dns: bool) {

@@ -36,8 +36,14 @@ pub(super) enum Tls<'a> {
 
 impl SiteNames {
     /// Judges this edge's own names, and those of the `others`, each given with whether another
-    /// edge has a certificate for it.
-    pub(super) fn judge(&self, others: &BTreeMap<String, bool>, tls: Tls<'_>) -> NameStates {
+    /// edge has a certificate for it. A name that another edge gives to a further site, as it says
+    /// in `further`, belongs to that site.
+    pub(super) fn judge(
+        &self,
+        others: &BTreeMap<String, bool>,
+        further: &BTreeSet<String>,
+        tls: Tls<'_>,
+    ) -> NameStates {
         let covers = |name: &str| matches!(tls, Tls::Here { covers, .. } if covers(name));
         let lacks = |name: &str| !(covers(name) || matches!(tls, Tls::Elsewhere));
         let mut certified = others.iter().filter(|(_, is_certified)| **is_certified);
@@ -48,7 +54,7 @@ impl SiteNames {
         let judge = |name: &String| {
             let is_own = self.own.contains(name);
             let needs_own = self.domains.contains(name) || others.get(name) == Some(&true);
-            let obstacle = if !is_own && (!self.is_first || self.foreign.contains(name)) {
+            let obstacle = if further.contains(name) || !(is_own || self.is_first) {
                 Some(Obstacle::OtherSite)
             } else {
                 (lacks(name) && (needs_own || lacks_for_alias)).then_some(Obstacle::NoCertificate)
@@ -59,7 +65,20 @@ impl SiteNames {
             true => lacks_for_alias.then_some(Obstacle::NoCertificate),
             false => Some(Obstacle::OtherSite),
         };
-        NameStates { listed: self.own.iter().chain(others.keys()).map(judge).collect(), unlisted }
+        let all = self.own.iter().chain(others.keys()).chain(further);
+        let here = all.filter(|name| !(self.is_first && self.foreign.contains(*name)));
+        NameStates { listed: here.map(judge).collect(), further: BTreeMap::new(), unlisted }
+    }
+
+    /// Returns the names that lead to the node's other sites, and would lead to this one at an edge
+    /// that lacks those.
+    pub(super) fn contested(&self, others: &BTreeMap<String, bool>) -> Vec<String> {
+        let is_sites = |name: &str| self.own.contains(name) || others.contains_key(name);
+        let is_contested = |name: &&String| {
+            let mut above = name.match_indices('.').map(|(dot, _)| format!("*{}", &name[dot..]));
+            self.is_first && (is_sites(name) || above.any(|wildcard| is_sites(&wildcard)))
+        };
+        self.foreign.iter().filter(is_contested).cloned().collect()
     }
 }
 
@@ -68,9 +87,9 @@ mod tests {
     use super::*;
 
     /// Judges a name at an edge with the domains `a` and `b`, the further DNS name `alias`, and the
-    /// host `blog` of another site.
+    /// host `blog` of another site. Another edge has the host `docs`.
     fn judge(name: &str, tls: Tls<'_>, certified_elsewhere: &[&str]) -> Option<Obstacle> {
-        let set = |names: &[&str]| names.iter().map(ToString::to_string).collect();
+        let set = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
         let names = SiteNames {
             own: set(&["a", "b", "alias"]),
             domains: if matches!(tls, Tls::Here { .. }) { set(&["a", "b"]) } else { set(&[]) },
@@ -79,7 +98,7 @@ mod tests {
             is_in_dns: true,
         };
         let others = certified_elsewhere.iter().map(|name| (name.to_string(), true)).collect();
-        let states = names.judge(&others, tls);
+        let states = names.judge(&others, &set(&["docs"]), tls);
         states.listed.get(name).map_or(states.unlisted, |state| state.obstacle)
     }
 
@@ -99,7 +118,7 @@ mod tests {
             ("a", Tls::Off, &[], None),
             ("a", Tls::Off, &["a"], lacking),
             ("a", Tls::Elsewhere, &["a"], None),
-            ("blog", Tls::Elsewhere, &["blog"], Some(Obstacle::OtherSite)),
+            ("docs", Tls::Elsewhere, &[], Some(Obstacle::OtherSite)),
         ] {
             assert_eq!(judge(name, tls, elsewhere), expected, "{name} {elsewhere:?}");
         }

@@ -55,13 +55,23 @@ impl NameJudge {
         let covers = |name: &str| self.coverage.as_ref().is_some_and(|all| all.covers(name, now));
         let has_any = self.expiry.list().iter().any(|status| status.expires > Some(now));
         let sites = self.sites.borrow().clone();
-        for (edge, names) in sites {
+        let obstacle_at_further_site = |name: String| {
+            let site = sites.iter().find(|(_, names)| names.own.contains(&name))?;
+            let obstacle = site.0.roster_for(&name)[0].obstacles.first().copied();
+            Some((name, obstacle))
+        };
+        // The first site comes last, since it reports on the others.
+        for (edge, names) in sites.iter().rev() {
             let tls = match &self.coverage {
                 Some(_) => Tls::Here { covers: &covers, has_any },
                 None if self.is_behind_proxy || !names.is_in_dns => Tls::Elsewhere,
                 None => Tls::Off,
             };
-            edge.set_names(names.judge(&edge.names_of_others(), tls), self.answers_dns);
+            let others = edge.names_of_others();
+            let mut states = names.judge(&others, &edge.further_names_of_others(), tls);
+            let contested = names.contested(&others).into_iter();
+            states.further = contested.filter_map(obstacle_at_further_site).collect();
+            edge.set_names(states, self.answers_dns);
         }
     }
 

@@ -45,6 +45,45 @@ fn certificate(names: &[&str], last_year: i32) -> NamedTempFile {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_name_of_a_further_site_leads_only_to_the_edges_that_have_that_site() {
+    const BELOW_WILDCARD: &str = "docs.shop.example";
+    const NAMED_AT_SECOND: &str = "docs.example";
+    const UNRELATED: &str = "blog.example";
+    let (web, docs_origin) = (origin("shop").await, origin("docs").await);
+    let docs = Site::named("docs").source(Source::server(&docs_origin.address()));
+    let with_wildcard = |site, number| {
+        let (mut sites, options) = settings(site, number);
+        sites.dns_names.push(format!("*.{NAME}"));
+        (sites, options)
+    };
+    let (mut sites, options) = with_wildcard(shop(&web), 1);
+    for name in [BELOW_WILDCARD, NAMED_AT_SECOND, UNRELATED] {
+        sites = sites.host(name, docs.clone());
+    }
+    let first = Hosted::start(node("cdn further"), (sites, options)).await;
+    let (mut sites, options) = with_wildcard(first.site().await, 2);
+    sites.dns_names.push(NAMED_AT_SECOND.to_owned());
+    let second = Hosted::start(node("cdn further"), (sites.clone(), options)).await;
+
+    let all_name = async |name, expected: &[u8]| {
+        first.named(name).await == expected && second.named(name).await == expected
+    };
+    for name in [BELOW_WILDCARD, NAMED_AT_SECOND] {
+        until("only the first edge", async || all_name(name, &[1]).await).await;
+    }
+    until("both edges", async || all_name("www.shop.example", &[1, 2]).await).await;
+    let unserved = |edge: &Hosted| Vec::from_iter(edge.edge().roster().remove(0).unserved);
+    let wrong = [NAMED_AT_SECOND, BELOW_WILDCARD].map(|name| (name.into(), Obstacle::OtherSite));
+    assert_eq!((unserved(&first), unserved(&second)), (vec![], wrong.to_vec()));
+
+    let docs = Site::existing(first.host.site(UNRELATED).unwrap().ticket().await.unwrap());
+    let sites = sites.host(BELOW_WILDCARD, docs.clone()).host(NAMED_AT_SECOND, docs);
+    second.host.reload(&sites).await.unwrap();
+    until("both edges", async || all_name(BELOW_WILDCARD, &[1, 2]).await).await;
+    assert_eq!(unserved(&second), []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_name_leads_only_to_the_edges_that_have_its_certificate() {
     const IMAGES: &str = "img.shop.example";
     let web = origin("shop").await;
