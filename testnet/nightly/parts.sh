@@ -109,6 +109,8 @@ part_web() {
         tests -p aether-cdn --all-features --test it -- histories::
     check applications apps/cdn/tests/applications/run.sh "$(size all flask)"
     check rolling apps/node/tests/rolling.sh
+    full certificates apps/node/tests/acme.sh faults
+    full turns AETHER_SEEDS=500 tests -p aether-cdn --all-features --lib -- turns::
 }
 
 part_tour() {

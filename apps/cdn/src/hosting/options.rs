@@ -21,7 +21,7 @@ pub struct HostOptions {
     /// `certificate`, and otherwise plain HTTP.
     pub listen: SocketAddr,
     /// An address on which to redirect plain HTTP to HTTPS, and to answer HTTP-01 challenges.
-    /// Without it, certificates are ordered by TLS-ALPN-01.
+    /// Unless all of a site's edges have one, certificates are ordered by TLS-ALPN-01.
     pub redirect: Option<SocketAddr>,
     /// Where the certificates of the domains are ordered and stored.
     pub acme: AcmeOptions,
@@ -29,7 +29,7 @@ pub struct HostOptions {
     pub certificate: Option<CertificateFiles>,
     /// The `max-age` of the `Strict-Transport-Security` header. Default: no header.
     pub hsts: Option<Duration>,
-    /// A name server for the sites' names.
+    /// A name server for the sites' names. A wildcard's certificate needs one at some edge.
     pub dns: Option<DnsOptions>,
     /// The cache, which all sites share. By default, it gives errors no lifetime.
     pub cache: Options,
