@@ -69,6 +69,10 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_ADVICE_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ADVICE_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
+/// How long a node of a cluster orders nothing after its start. It has no ticket that would tell it
+/// whether there are other edges.
+const CLUSTER_DELAY: Duration = Duration::from_secs(10);
+
 /// The most rounds at a time, besides that of the domain being ordered.
 const MAX_ROUNDS: usize = 16;
 
@@ -262,7 +266,8 @@ impl Acme {
         if !is_bidding && !self.is_asking_authority {
             self.ask_advice(now);
         }
-        let mut is_free = !is_bidding && !self.is_asking_authority;
+        let is_settled = !self.is_in_cluster || now.uptime >= CLUSTER_DELAY;
+        let mut is_free = is_settled && !is_bidding && !self.is_asking_authority;
         let mut rounds = self.domains.values().filter(|domain| domain.tally.is_some()).count();
         let mut waiting: Vec<(Duration, String)> = (self.domains.values_mut())
             .filter_map(|domain| {
@@ -292,21 +297,11 @@ impl Acme {
         self.work.push(events.map(move |event| (name.clone(), id, event)).boxed());
     }
 
-    /// Returns how many edges a round should hear from, including this one.
-    fn expected_edges(&self, site: &Owner) -> usize {
-        let is_partner = site.edge.partner_ticket().is_some();
-        match site.edge.known_edges() + usize::from(is_partner) {
-            // This edge hasn't heard the site yet, and must take itself for a minority.
-            ..=1 if site.is_joined && site.edge.source().is_none() || is_partner => 3,
-            ..=1 if self.is_in_cluster => 2,
-            known => known,
-        }
-    }
-
     fn start_round(&mut self, domain: &mut Domain, now: Now, is_free: bool) {
         let site = self.challenges.site(&domain.name);
+        domain.awaits_site = site.edge.awaits_settings();
         let note = domain.turn.start_round(now, is_free && domain.is_orderable());
-        domain.tally = Some(Tally::new(self.expected_edges(&site), self.abilities));
+        domain.tally = Some(Tally::new(expected_edges(&site), self.abilities));
         let authority = self.authority.directory.clone();
         let ask = Ask { domain: domain.name.clone(), authority, note };
         let request = Arc::new(Request::Certificate(Box::new(ask)));
@@ -482,4 +477,13 @@ impl Acme {
 fn own_edges(site: &Owner) -> Vec<PeerId> {
     let edges = site.edge.responsive_edges().into_iter();
     edges.filter_map(|(peer, is_own)| is_own.then_some(peer)).collect()
+}
+
+/// Returns how many edges a round should hear from, including this one.
+fn expected_edges(site: &Owner) -> usize {
+    match site.edge.partner_ticket() {
+        // A partner learns of the site's edges only when they answer, but there is at least one.
+        Some(_) => 1 + site.edge.known_edges().max(1),
+        None => site.edge.known_edges(),
+    }
 }

@@ -63,19 +63,13 @@ pub(super) enum Method {
 #[derive(Clone)]
 pub(super) struct Owner {
     pub(super) edge: Edge,
-    /// Whether this node joined the site by a ticket.
-    pub(super) is_joined: bool,
     /// The responses for and from edges of earlier releases, by key.
     shared: Map<String, String>,
 }
 
 impl Owner {
     fn of(site: &HostedSite) -> Self {
-        Self {
-            edge: site.edge.clone(),
-            is_joined: site.is_joined(),
-            shared: site.edge.space().map("acme"),
-        }
+        Self { edge: site.edge.clone(), shared: site.edge.space().map("acme") }
     }
 }
 
@@ -117,9 +111,11 @@ impl Challenges {
         self.kept().domains = domains;
     }
 
-    /// Returns the site that a domain belongs to.
+    /// Returns the site that a domain belongs to. A wildcard is the first site's.
     pub(super) fn site(&self, domain: &str) -> Owner {
-        self.by_host.borrow().get(domain).map_or_else(|| self.first.clone(), |site| Owner::of(site))
+        let by_host = self.by_host.borrow();
+        let further = by_host.get(domain).filter(|_| !domain.starts_with('*'));
+        further.map_or_else(|| self.first.clone(), |site| Owner::of(site))
     }
 
     /// Keeps a response of an edge's site, and returns whether there was room.
@@ -210,10 +206,9 @@ impl Challenges {
     /// Returns the `TXT` records of `_acme-challenge` under a name, for DNS-01.
     pub(super) fn records(&self, name: &str) -> Vec<String> {
         let wildcard = format!("*.{name}");
-        // These records prove the name as well as its wildcard. So the wildcard's site, which is by
-        // default the first, has a say in another site's name only if this host is set up that way.
-        let is_set_up = self.by_host.borrow().contains_key(&wildcard)
-            || self.kept().domains.contains(&wildcard);
+        // These records prove the name as well as its wildcard. So the first site has a say in
+        // another site's name only if this host is set up to serve that wildcard.
+        let is_set_up = self.kept().domains.contains(&wildcard);
         let site = self.site(if is_set_up { &wildcard } else { name });
         let responses = self.all_of(&site.edge).into_iter();
         responses.filter(|found| found.domain == wildcard).map(|found| found.value).collect()

@@ -63,11 +63,6 @@ impl HostedSite {
         }
     }
 
-    /// Whether the node joined the site by another edge's ticket.
-    pub(super) fn is_joined(&self) -> bool {
-        self.wanted.starts_with(TICKET_PREFIX)
-    }
-
     pub(super) async fn catch_up(&self) {
         self.edge.wait_for_edges(CATCH_UP_TIMEOUT).await;
         if self.edge.edges().await > 1 {

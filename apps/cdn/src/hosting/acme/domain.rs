@@ -34,7 +34,7 @@ pub(super) struct Tally {
 
 impl Tally {
     pub(super) const fn new(known: usize, own: Abilities) -> Self {
-        let attendance = Attendance { present: 1, known };
+        let attendance = Attendance { present: 1, known, is_any_slow: false };
         Self { attendance, any: own, all_have_http: own.has_http, is_withheld: false }
     }
 
@@ -52,7 +52,7 @@ impl Tally {
             }
             // It orders its own certificates, so there is nothing to wait for.
             Err(NoReply::EarlierRelease) => self.attendance.present += 1,
-            Err(NoReply::Starting | NoReply::Failed) => {}
+            Err(NoReply::Starting | NoReply::Failed) => self.attendance.is_any_slow = true,
         }
     }
 }
@@ -70,6 +70,9 @@ pub(super) struct Domain {
     pub(super) last_tally: Option<Tally>,
     /// Whether this is a partner's edge, and one of the site's own edges has the domain too.
     pub(super) is_the_sites: bool,
+    /// Whether the edge has joined its site, but hasn't received the settings. It serves nobody, and
+    /// can't know which edges there are.
+    pub(super) awaits_site: bool,
     saved_backoff: Backoff,
 }
 
@@ -96,6 +99,7 @@ impl Domain {
             tally: None,
             last_tally: None,
             is_the_sites: is_partner && is_received,
+            awaits_site: false,
             saved_backoff: backoff,
         }
     }
@@ -134,7 +138,7 @@ impl Domain {
 
     /// Whether this edge may order, when it is its turn.
     pub(super) fn is_orderable(&self) -> bool {
-        !self.is_left_to_the_site() && !self.lacks_dns()
+        !self.awaits_site && !self.is_left_to_the_site() && !self.lacks_dns()
     }
 
     /// Chooses how the next order is validated. After a failure it is the other way, if there is
@@ -160,7 +164,7 @@ impl Domain {
             return self.last_tally?.is_withheld.then(|| says.to_owned());
         }
         let parent = self.name.trim_start_matches("*.");
-        self.lacks_dns().then(|| {
+        (self.lacks_dns() && !self.awaits_site).then(|| {
             format!(
                 "a wildcard is validated through DNS, but no edge of the site answers DNS: serve \
                  DNS at an edge, and delegate {parent} to it"
@@ -169,11 +173,13 @@ impl Domain {
     }
 
     pub(super) fn status(&self, folder: &Folder, now: Now) -> CertificateStatus {
+        let waiting = self.awaits_site && self.certificate.is_none();
         CertificateStatus {
             domain: self.name.clone(),
             expires: self.certificate.as_ref().map(|certificate| certificate.issue.end),
             next_order: Some(self.turn.next_order(now)),
             problem: (self.obstacle())
+                .or_else(|| waiting.then(|| "waiting for the site's settings".to_owned()))
                 .or_else(|| self.turn.problem(now))
                 .or_else(|| folder.problem(&file(&self.name, "pem"))),
         }

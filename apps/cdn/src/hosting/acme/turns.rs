@@ -27,8 +27,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// How long another edge's note counts. An edge that orders repeats its note every second.
 const LEASE: Duration = Duration::from_secs(8);
 
-/// How long an edge without a certificate waits for the other edges, if at least half of all
-/// answer, and at least how long if fewer do.
+/// How long an edge without a certificate waits for the other edges if most answer, and at least
+/// how long otherwise.
 const SHORT_PATIENCE: Duration = Duration::from_secs(10);
 const LONG_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -77,10 +77,12 @@ pub(in crate::hosting) struct Note {
 }
 
 /// How many of the site's edges took part in a round, including this one.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Attendance {
     pub(super) present: usize,
     pub(super) known: usize,
+    /// Whether an edge that didn't take part is known to run.
+    pub(super) is_any_slow: bool,
 }
 
 /// How an order ended.
@@ -141,9 +143,12 @@ pub(super) struct Turn {
     attendance: Option<Attendance>,
     /// Whether the last round told of a rival that didn't answer itself.
     is_contested: bool,
-    /// When all edges last answered, and when at least half did.
+    /// The most edges that have answered or been known, and whether all have ever answered.
+    most: Attendance,
+    has_heard_all: bool,
+    /// When all edges last answered, and when [enough](Self::is_enough) did.
     last_all: Duration,
-    last_half: Duration,
+    last_enough: Duration,
 }
 
 impl Turn {
@@ -235,7 +240,8 @@ impl Turn {
 
     /// Whether the edge still waits for edges that didn't answer in the last round.
     fn is_patient(&self, now: Now) -> bool {
-        let Some(Attendance { present, known }) = self.attendance else { return true };
+        let Some(attendance) = self.attendance else { return true };
+        let Attendance { present, known, .. } = attendance;
         if present >= known {
             false
         } else if self.valid(now).is_some() {
@@ -243,11 +249,35 @@ impl Turn {
                 since + self.jitter((left / 2).min(MAX_PATIENCE))
             };
             2 * present <= known && self.due.is_none_or(|due| now.uptime < end(due))
-        } else if 2 * present >= known {
+        } else if self.is_enough(attendance) {
             now.uptime < self.last_all + SHORT_PATIENCE
         } else {
-            now.uptime < self.last_half + self.jitter(2 * LONG_PATIENCE)
+            now.uptime < self.last_enough + self.jitter(2 * LONG_PATIENCE)
         }
+    }
+
+    /// Whether the edges that didn't answer are probably gone. Half of all are enough only if the
+    /// rest have said before that they have no certificate either.
+    const fn is_enough(&self, Attendance { present, known, is_any_slow }: Attendance) -> bool {
+        !is_any_slow && (2 * present > known || 2 * present == known && self.has_heard_all)
+    }
+
+    fn attend(&mut self, now: Now, attendance: Attendance) {
+        // While the edge still learns of others, its waits begin again.
+        let is_growing =
+            attendance.present > self.most.present || attendance.known > self.most.known;
+        self.most.present = self.most.present.max(attendance.present);
+        self.most.known = self.most.known.max(attendance.known);
+        let is_all = attendance.present >= attendance.known;
+        self.has_heard_all |= is_all && attendance.present > 1;
+        let is_news = is_growing && self.attendance.is_some();
+        if is_all || is_news {
+            self.last_all = now.uptime;
+        }
+        if is_news || self.is_enough(attendance) {
+            self.last_enough = now.uptime;
+        }
+        self.attendance = Some(attendance);
     }
 
     fn rivals(&self, now: Now) -> impl Iterator<Item = (u64, &Heard)> {
@@ -361,13 +391,7 @@ impl Turn {
     pub(super) fn end_round(&mut self, now: Now, attendance: Attendance) -> bool {
         let Some(Round { answered, rivals }) = self.round.take() else { return false };
         self.last_round = Some(now.uptime);
-        self.attendance = Some(attendance);
-        if attendance.present >= attendance.known {
-            self.last_all = now.uptime;
-        }
-        if 2 * attendance.present >= attendance.known {
-            self.last_half = now.uptime;
-        }
+        self.attend(now, attendance);
         self.is_contested = rivals.iter().any(|id| *id != self.id && !answered.contains(id));
         if self.intent != Intent::Bid {
             return false;

@@ -178,8 +178,9 @@ impl Site {
         let is_over = |(deadline, awaited, received): &mut (Duration, usize, usize)| {
             *deadline <= self.time || awaited == received
         };
-        if let Some((_, _, received)) = edge.awaited.take_if(is_over) {
-            if edge.turn.end_round(now, Attendance { present: 1 + received, known }) {
+        if let Some((_, awaited, received)) = edge.awaited.take_if(is_over) {
+            let is_any_slow = received < awaited;
+            if edge.turn.end_round(now, Attendance { present: 1 + received, known, is_any_slow }) {
                 self.begin_order(index);
             }
         } else if edge.turn.wants_round(now, true).is_some() {
@@ -352,6 +353,18 @@ fn an_edge_that_is_cut_off_waits_but_not_until_its_certificate_expires() {
         site.stays_served(720 - site.time.as_secs());
         assert_eq!(site.orders.len(), 2, "only the majority has renewed");
         site.stays_served(600);
+    });
+}
+
+#[test]
+fn a_new_edge_that_has_not_heard_the_only_other_waits_for_it() {
+    each_seed(1..2, |site| {
+        site.until(30, Site::is_served);
+        let joiner = site.join();
+        site.isolate(joiner);
+        site.run(55);
+        assert_eq!(site.orders.len(), 1);
+        site.until(90, Site::is_served);
     });
 }
 
