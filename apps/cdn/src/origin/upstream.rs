@@ -172,8 +172,9 @@ impl Upstream {
         });
         let has_range = request.headers().contains_key(header::RANGE);
         let (request, progress) = Progress::track(request);
+        self.contact.note_request();
         let answer = progress.wait(self.timeout, client.request(request)).await;
-        self.contact.note(matches!(answer, Some(Ok(_))));
+        self.contact.note_outcome(matches!(answer, Some(Ok(_))));
         let mut answer = answer.ok_or(TimedOut { after: self.timeout })??;
         repair(&mut answer, has_range);
         Ok(signal.attach(answer.map(Body::new)))
@@ -188,15 +189,14 @@ impl Upstream {
     }
 
     /// Checks that the server can be reached, at the least cost to it. A recent response is enough,
-    /// and else a connection. Only if requests keep failing, it must answer one, with any status.
+    /// and else a connection. Only if requests fail or hang, it must answer one, with any status.
     pub(crate) async fn probe(&self) -> Result<(), Failure> {
-        const MAX_FAILURES: u32 = 3;
         if self.contact.has_just_answered() {
             Ok(())
-        } else if self.contact.failures() < MAX_FAILURES {
-            self.connections.connect().await
-        } else {
+        } else if self.contact.is_in_doubt() {
             self.fetch(Request::options("/").body(Body::empty())?).await.map(drop)
+        } else {
+            self.connections.connect().await
         }
     }
 }

@@ -1,6 +1,10 @@
 //! Whether an edge is able to serve, and what DNS, health checks and draining make of it.
 
-use std::fs;
+use std::{
+    fs,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use aether_cdn::{
     DnsRecord, EdgeError, EdgeState, Obstacle, PathRule, Purge, Scope, Source,
@@ -9,7 +13,7 @@ use aether_cdn::{
 use hickory_proto::{op::ResponseCode, rr::RecordType};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use tempfile::NamedTempFile;
-use tokio::net::TcpSocket;
+use tokio::{net::TcpSocket, time::timeout};
 
 use crate::{
     hosted::{Hosted, NAME, node, settings},
@@ -161,6 +165,24 @@ async fn an_origin_that_is_down_is_noticed_without_visitors_and_then_all_edges_a
         until("all to be able", is_over).await;
     }
     assert_eq!(web.asked(), 0, "a check costs the origin no request");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_origin_that_hangs_is_noticed_although_its_visitors_give_up() {
+    let (url, socket) = closed_port();
+    let _never_accepting = socket.listen(1024).unwrap();
+    let site = Site::named("shop").source(Source::server(&url));
+    let edge = Hosted::start(node("cdn hangs"), settings(site, 1)).await;
+    let _other = edge.join(node("cdn hangs"), 2).await;
+    assert_eq!(edge.obstacles(), []);
+
+    let visits = AtomicU32::new(0);
+    let is_noticed = async || {
+        let path = format!("/{}", visits.fetch_add(1, Ordering::Relaxed));
+        assert!(timeout(Duration::from_secs(1), edge.get(&path)).await.is_err());
+        edge.obstacles() == [Obstacle::OriginDown]
+    };
+    until("the origin to count as down", is_noticed).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
