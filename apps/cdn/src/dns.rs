@@ -48,8 +48,8 @@ const MAX_CONNECTIONS: usize = 256;
 /// Maximum size of a query, in bytes.
 const MAX_QUERY: usize = 4096;
 
-/// The names that a [`NameServer`] answers for, in lower case, and the site of each. A wildcard such
-/// as `*.example.org` stands for the names below `example.org`.
+/// The names that a [`NameServer`] answers for, in lower case, and the site of each. A wildcard
+/// such as `*.example.org` stands for the names below `example.org`.
 pub type Names = BTreeMap<String, Edge>;
 
 /// Returns the answers to the DNS-01 challenges for a domain.

@@ -74,7 +74,7 @@ impl Edge {
     /// the edge isn't ready until it has read all settings again.
     pub(super) async fn apply_changes(self, mut changes: Watch<String>) {
         while let Err(error) = self.apply_until_error(&mut changes).await {
-            tracing::error!(%error, "failed to read the site's settings: trying again every second");
+            tracing::error!(%error, "failed to read the site's settings: retrying every second");
             self.state().condition.fails_to_follow = true;
             loop {
                 sleep(RETRY_INTERVAL).await;

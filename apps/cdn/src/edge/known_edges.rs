@@ -1,5 +1,5 @@
-//! What an edge keeps of the others beyond its roster: who they are over a restart, and how to reach
-//! them.
+//! What an edge keeps of the others beyond its roster: who they are over a restart, and how to
+//! reach them.
 
 use std::time::Duration;
 
@@ -97,8 +97,8 @@ impl Edge {
     }
 
     /// Asks the edges of the mesh's other sites whether they serve one of this site's names, and
-    /// returns one that does, with the name. That is so if an edge has lost its data, and has founded
-    /// a second site because it had no ticket. Any node can claim a name, so this is only a hint.
+    /// returns one that does, with the name. That is so if an edge has lost its data, and has
+    /// founded a second site for lack of a ticket. Any node can claim a name, so it is only a hint.
     pub async fn rival(&self) -> Option<(PeerId, String)> {
         let names = self.names();
         let node = &self.inner.node;

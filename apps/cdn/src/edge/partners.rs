@@ -231,7 +231,7 @@ impl Edge {
         self.certified_partners().get(&name.to_owned()).is_ok_and(|found| found == Some(secret))
     }
 
-    /// Returns the partners that are allowed the site's certificates, each with its ticket's secret.
+    /// Returns the partners that get the site's certificates, each with its ticket's secret.
     fn certified_partners(&self) -> Map<String, Secret> {
         self.space().map("certified-partners")
     }

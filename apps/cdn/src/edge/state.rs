@@ -65,7 +65,7 @@ pub(super) enum Record {
     Partner(Option<Secret>),
     /// A fixed DNS record, or `None` if it was removed.
     Dns(Option<DnsRecord>),
-    /// A source that counts only while the site has no other. Of concurrent ones, the earliest does.
+    /// A source that counts only while the site has no other. Of several, the earliest does.
     FirstSource(Source),
 }
 

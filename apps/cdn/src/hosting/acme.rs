@@ -395,7 +395,7 @@ impl Acme {
             }
             Some(Err(error)) => {
                 let error = format!("{error:#}");
-                tracing::warn!(domain = domain.name, %peer, error, "ignoring an edge's certificate");
+                tracing::warn!(domain = domain.name, %peer, error, "ignoring its certificate");
             }
             _ => {}
         }

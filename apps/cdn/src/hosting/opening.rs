@@ -128,8 +128,8 @@ impl Opener {
         Ok(by_host)
     }
 
-    /// Applies the source in the node's settings to a site, now or when the site's own settings have
-    /// arrived. However long that takes, it doesn't mean that the site has none.
+    /// Applies the source in the node's settings to a site, now or when the site's own settings
+    /// have arrived. However long that takes, it doesn't mean that the site has none.
     pub(super) async fn configure(
         &self,
         site: &HostedSite,

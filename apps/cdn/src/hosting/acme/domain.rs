@@ -70,8 +70,8 @@ pub(super) struct Domain {
     pub(super) last_tally: Option<Tally>,
     /// Whether this is a partner's edge, and one of the site's own edges has the domain too.
     pub(super) is_the_sites: bool,
-    /// Whether the edge has joined its site, but hasn't received the settings. It serves nobody, and
-    /// can't know which edges there are.
+    /// Whether the edge has joined its site, but hasn't received the settings. It serves nobody,
+    /// and can't know which edges there are.
     pub(super) awaits_site: bool,
     saved_backoff: Backoff,
 }

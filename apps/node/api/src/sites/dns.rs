@@ -19,7 +19,7 @@ pub struct SiteDnsRecord {
     #[serde(rename = "type")]
     #[schema(example = "MX")]
     pub kind: String,
-    /// The value as in a zone file. A `TXT` value that doesn't begin with a quote is taken literally.
+    /// The value as in a zone file. A `TXT` value is literal unless it begins with a quote.
     #[schema(example = "10 mail.example.org")]
     pub value: String,
     /// How many seconds resolvers may cache the record [default: 300].

@@ -45,8 +45,8 @@ pub struct SiteDetails {
 pub struct SiteMember {
     /// The edge's peer id.
     pub peer: String,
-    /// `ready`, `starting`, `unable`, `draining`, `stopped` or `silent`; `unknown` if the edge runs an
-    /// earlier release.
+    /// `ready`, `starting`, `unable`, `draining`, `stopped` or `silent`; `unknown` if the edge
+    /// runs an earlier release.
     pub state: String,
     /// The addresses at which clients reach the edge.
     #[schema(value_type = Vec<String>)]
