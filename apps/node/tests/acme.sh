@@ -141,7 +141,8 @@ part_challenges() {
 
 # numbered N [FLAG...]: starts the edge at 127.0.0.N, which also answers DNS.
 numbered() {
-    edge "edge$1" "127.0.0.$1:$secure" --address "127.0.0.$1" --dns "127.0.0.$1:$dns" "${@:2}"
+    edge "edge$1" "127.0.0.$1:$secure" --address "127.0.0.$1" --dns "127.0.0.$1:$dns" \
+        --dns-name shop.test "${@:2}"
     processes[$1]=$edge
 }
 # Starts edge 11 as the first of a site, and sets $ticket.
