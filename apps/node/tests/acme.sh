@@ -151,14 +151,17 @@ found_site() {
     until_ok "the first edge" status_says edge11 ticket
     ticket=$(ticket_of edge11)
 }
-# agree NAME OLD_SERIAL N...: whether these edges serve the name with one certificate, a new one.
-agree() {
-    local number first
-    first=$(serial "127.0.0.$3" "$1") && [[ $first != "$2" ]] || return
-    for number in "${@:3}"; do
-        [[ $(serial "127.0.0.$number" "$1") == "$first" ]] || return
+shows_new() {
+    local shown
+    shown=$(serial "$1" "$2") && [[ $shown != "$3" ]] && get_at "$1" "https://$2:$secure/page"
+}
+# until_served WHAT NAME OLD_SERIAL N...: waits until each of these edges has a new certificate for
+# the name. The count of orders then shows that they share it.
+until_served() {
+    local number
+    for number in "${@:4}"; do
+        until_ok "$1: edge $number" shows_new "127.0.0.$number" "$2" "$3"
     done
-    get_at "127.0.0.$3" "https://$1:$secure/page"
 }
 # expect_orders COUNT WHAT: on a slow machine, certificates may have fallen due meanwhile.
 expect_orders() {
@@ -175,8 +178,8 @@ part_ten() {
     kill -KILL "$edge"
     domains='"shop.test", "*.shop.test"' began=$SECONDS
     for number in {11..20}; do numbered "$number" --site "$ticket"; done
-    until_ok "a name at ten edges" agree shop.test none {11..20}
-    until_ok "a wildcard at ten edges" agree a.shop.test none {11..20}
+    until_served "a name at ten edges" shop.test none {11..20}
+    until_served "a wildcard at ten edges" a.shop.test none {11..20}
     expect_orders 2 "ten edges started at once, with a name and a wildcard"
     name=$(serial 127.0.0.11 shop.test)
     wildcard=$(serial 127.0.0.11 a.shop.test)
@@ -185,13 +188,13 @@ part_ten() {
     until_ok "the partner's refusal" status_says edge21 "doesn't hand its certificates"
     ! grep -rq "PRIVATE KEY" edge21/acme 2>/dev/null || fail "the partner has a key"
     "$aether" --data edge12 cdn partner add friend --certificates >/dev/null
-    until_ok "the partner's wildcard" agree a.shop.test none 21 11
+    until_served "the partner's wildcard" a.shop.test none 21
     "$aether" --data edge12 cdn status -o json | tr -d ' \n' |
         grep '"partners_with_certificates":\["friend"\]' >/dev/null
     echo "a partner got the certificates once it was allowed"
 
-    until_ok "the renewal of the name" agree shop.test "$name" {11..21}
-    until_ok "the renewal of the wildcard" agree b.shop.test "$wildcard" {11..21}
+    until_served "the renewal of the name" shop.test "$name" {11..21}
+    until_served "the renewal of the wildcard" b.shop.test "$wildcard" {11..21}
     expect_orders 4 "both were renewed"
 }
 
@@ -200,13 +203,13 @@ part_faults() {
     start_pebble 127.0.0.11 "$life"
     found_site
     for number in {12..21}; do numbered "$number" --site "$ticket"; done
-    until_ok "ten edges that join" agree shop.test none {11..21}
+    until_served "ten edges that join" shop.test none {11..21}
     expect_orders 1 "ten edges joined at once"
 
     stop "$authority" || true
     kill -KILL "${processes[12]}" && wait "${processes[12]}" || rm -r edge12
     numbered 12 --site "$ticket"
-    until_ok "a wiped edge" agree shop.test none 12 11
+    until_served "a wiped edge" shop.test none 12
     echo "a wiped edge got the certificate while the authority was away"
 
     kill -KILL "${processes[@]}" && wait "${processes[@]}" || rm -r edge*/acme
@@ -219,12 +222,12 @@ part_faults() {
     for number in 11 12; do numbered "$number" --site "$ticket"; done
     until_ok "a minority" status_says edge11 "waiting for other edges"
     for number in {13..21}; do numbered "$number" --site "$ticket"; done
-    until_ok "all edges" agree shop.test none {11..21}
+    until_served "all edges" shop.test none {11..21}
     before=$(serial 127.0.0.13 shop.test)
     issuer=$(grep -L "from another edge" edge*/acme/shop.test.pem | tr -dc 0-9)
     kill -KILL "${processes[issuer]}"
     unset "processes[issuer]"
-    until_ok "the renewal by another edge" agree shop.test "$before" "${!processes[@]}"
+    until_served "the renewal by another edge" shop.test "$before" "${!processes[@]}"
     expect_orders 2 "another edge renewed after the one that had ordered died"
 }
 
