@@ -80,10 +80,11 @@ TOML
     edge=$!
 }
 stop() { kill "$1"; wait "$1"; }
+crash() { kill -KILL "$@"; wait "$@" || true; }
 ticket_of() { "$aether" --data "$1" cdn status | awk '$1 == "ticket" { print $2 }'; }
 status_says() { "$aether" --data "$1" cdn status | grep "$2" >/dev/null; }
 get_at() {
-    curl -fsSL -m 10 --noproxy '*' --cacert root.pem --connect-to "::$1:" "${@:2}" | grep -qx hello
+    [[ $(curl -fsSL -m 10 --noproxy '*' --cacert root.pem --connect-to "::$1:" "${@:2}") == hello ]]
 }
 get() { get_at 127.0.0.1 "$@"; }
 # serial ADDRESS NAME
@@ -110,10 +111,7 @@ part_challenges() {
     [[ $(serial 127.0.0.1 aether.test) == "$before" && $(issued) == 2 ]] || fail "it ordered again"
     echo "ordered by TLS-ALPN-01, and kept over a restart"
 
-    is_renewed() {
-        [[ $(serial 127.0.0.1 aether.test) != "$before" ]] && get "https://aether.test:$secure/page"
-    }
-    until_ok "the renewal" is_renewed
+    until_served "the renewal" aether.test "$before" 1
     grep -q "Attempting to validate w/ HTTP" pebble.log
     echo "renewed by HTTP-01, without a restart"
 
@@ -207,12 +205,14 @@ part_faults() {
     expect_orders 1 "ten edges joined at once"
 
     stop "$authority" || true
-    kill -KILL "${processes[12]}" && wait "${processes[12]}" || rm -r edge12
+    crash "${processes[12]}"
+    rm -r edge12
     numbered 12 --site "$ticket"
     until_served "a wiped edge" shop.test none 12
     echo "a wiped edge got the certificate while the authority was away"
 
-    kill -KILL "${processes[@]}" && wait "${processes[@]}" || rm -r edge*/acme
+    crash "${processes[@]}"
+    rm -r edge*/acme
     life=60 began=$SECONDS
     # The authority's name server has no domain, so it isn't the one that orders and dies.
     domains='' edge names "127.0.0.22:$other" --site "$ticket" --dns "127.0.0.22:$dns" \
@@ -260,6 +260,6 @@ for part in "$@"; do
     processes=()
     "part_$part"
     for process in $(jobs -p | grep -vx "$origin_process"); do
-        kill -KILL "$process" && wait "$process" || true
+        crash "$process" || true
     done 2>/dev/null
 done
