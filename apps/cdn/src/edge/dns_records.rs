@@ -1,6 +1,6 @@
 //! A site's fixed DNS records, as its edges store them. The name server checks and serves them.
 
-use std::{collections::BTreeMap, fmt, ops::Bound};
+use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,7 @@ pub struct DnsRecord {
     pub ttl: u32,
 }
 
+#[cfg(feature = "dns")]
 impl DnsRecord {
     /// Returns the key of the record's row. A long value would exceed the limit for keys.
     pub(crate) fn row(&self) -> String {
@@ -58,10 +59,10 @@ impl DnsRecords {
     }
 
     /// Returns the records of a name, and then those of the names below it.
+    #[cfg(feature = "dns")]
     fn from(&self, name: &str) -> impl Iterator<Item = &DnsRecord> {
         let start = reversed(name);
-        let later =
-            self.0.range((Bound::Included((start.clone(), String::new())), Bound::Unbounded));
+        let later = self.0.range((start.clone(), String::new())..);
         later.take_while(move |((name, _), _)| name.starts_with(&start)).map(|(_, record)| record)
     }
 }

@@ -35,6 +35,7 @@ const PURGE: Domain = Domain::new("aether 2026-12 cdn purge v1");
 /// Key of the row that holds the site's source.
 pub(super) const SOURCE: &str = "source";
 /// Key of the row that holds the source which a site has until it is given one.
+#[cfg(feature = "hosting")]
 pub(super) const FIRST_SOURCE: &str = "first source";
 /// Key of the row that holds the maintenance page.
 pub(super) const MAINTENANCE: &str = "maintenance";
