@@ -53,7 +53,8 @@ async fn the_name_of_a_further_site_leads_only_to_the_edges_that_have_that_site(
     const BELOW_WILDCARD: &str = "docs.shop.example";
     const NAMED_AT_SECOND: &str = "docs.example";
     const UNRELATED: &str = "blog.example";
-    let (web, docs_origin) = (origin("shop").await, origin("docs").await);
+    let web = origin("shop").await;
+    let docs_origin = origin("docs").await;
     let docs = Site::named("docs").source(Source::server(&docs_origin.address()));
     let with_wildcard = |site, number| {
         let (mut sites, options) = settings(site, number);
