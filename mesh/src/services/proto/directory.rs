@@ -7,8 +7,9 @@
 //! 1. **Announcements.** A node's [`Announcement`] lists its instances. A newer announcement, by
 //!    (incarnation, revision), replaces the node's entry. Any other is ignored without a signature
 //!    check. Each announcement is thus verified once, and no node can announce for another. An
-//!    announcement dated more than `max_age` before or after the local clock is ignored, as in the
-//!    [inbox](crate::proto::inbox).
+//!    announcement dated more than `max_age` before or after the local clock is ignored, as it may
+//!    be a replay, unless it comes from its own node. The [inbox](crate::proto::inbox) keeps
+//!    replays out of what a node has published.
 //! 2. **Timing.** A node announces at once when its instances change in anything but load. If a
 //!    load differs from the announced one by more than a quarter, the node announces at most once
 //!    per `load_interval`. Otherwise it announces every `refresh`, with jitter, as long as it has
@@ -204,7 +205,9 @@ impl Directory {
             self.stats.known += 1;
             return true;
         }
-        if announcement.time.abs_diff(self.wall) > self.config.max_age || age >= self.config.ttl {
+        let may_be_replay =
+            from != peer && announcement.time.abs_diff(self.wall) > self.config.max_age;
+        if may_be_replay || age >= self.config.ttl {
             self.stats.stale += 1;
             return true;
         }

@@ -230,6 +230,18 @@ fn what_was_signed_too_long_ago_or_ahead_is_ignored() {
     assert_eq!((f.directory.stats().stale, f.faults()), (2, vec![]));
 }
 
+#[test]
+fn a_node_with_a_wrong_clock_is_heard_when_it_speaks_for_itself() {
+    let mut f = Fixture::new(Config::default());
+    let skew = f.directory.config.max_age + 1;
+    for (n, time) in [(2, f.wall() - skew), (3, f.wall() + skew)] {
+        let instances = vec![instance("store", 1)];
+        let announcement = Announcement::sign(&key(n), &mesh(), (1, 1, time), instances).unwrap();
+        f.hears(n, &announcement);
+        assert!(f.is_live(n));
+    }
+}
+
 // Rule 3.
 
 #[test]

@@ -19,7 +19,8 @@ pub struct Config {
     pub ttl: Duration,
     /// Minimum interval between announcements that differ only in load.
     pub load_interval: Duration,
-    /// Maximum difference between an announcement's time and the local clock, in milliseconds.
+    /// Maximum difference between a forwarded announcement's time and the local clock, in
+    /// milliseconds.
     pub max_age: u64,
     /// Maximum number of remote nodes whose announcements are stored.
     pub max_nodes: usize,
