@@ -109,6 +109,8 @@ pub(super) struct DownloadTask {
     deadlines: BTreeMap<u64, Time>,
     /// The last time a potential provider was known.
     last_source_at: Time,
+    /// The number of verified groups when the current search for a provider began.
+    verified_before_search: u64,
     next_reader: u64,
     providers: BTreeMap<PublicKey, Provider>,
     next_stream: u64,
@@ -135,6 +137,7 @@ impl DownloadTask {
         let size = held.as_ref().map(|(size, _)| *size);
         Self {
             last_source_at: parts.clock.now(),
+            verified_before_search: 0,
             deadlines: BTreeMap::new(),
             fetch: Fetch::new(parts.config.clone(), parts.id, held),
             in_use: size.and_then(|size| parts.store.begin(parts.id, size).ok()),
@@ -256,6 +259,13 @@ impl DownloadTask {
         self.deadlines.retain(|reader, _| self.waiters.contains_key(reader));
         if since == Duration::ZERO {
             return;
+        }
+        if self.last_stats.verified > self.verified_before_search {
+            // A provider was found and has been lost, so this is a new search.
+            self.verified_before_search = self.last_stats.verified;
+            for (reader, waiter) in &self.waiters {
+                self.deadlines.extend(waiter.look_for.map(|timeout| (*reader, now + timeout)));
+            }
         }
         let expired = self.deadlines.iter().filter(|(_, until)| **until <= now);
         for reader in expired.map(|(reader, _)| *reader).collect::<Vec<_>>() {

@@ -94,8 +94,9 @@ impl Blobs {
     }
 
     /// Returns a handle with this timeout for finding a provider. A fetch fails if no potential
-    /// provider is known by then. The default is two minutes, because a provider may be about to
-    /// come online.
+    /// provider is known by then. The timeout starts again when a fetch that has made progress
+    /// loses its last provider. The default is two minutes, because a provider may be about to come
+    /// online.
     pub fn look_for(&self, timeout: Duration) -> Self {
         Self { look_for: Some(timeout), ..self.clone() }
     }
