@@ -6,6 +6,7 @@
 //! - `origin.rs`: request handling before and after the cache.
 //! - `claims.rs`, `sharing.rs`: fetching responses from other edges.
 //! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that edges exchange every second.
+//! - `introductions.rs`: recognizing a new edge before its row has arrived.
 //! - `known_edges.rs`: the other edges, as far as a restart or a ticket needs them.
 //! - `readiness.rs`, `status.rs`, `checks.rs`: whether each edge is able to serve.
 //! - `publishing.rs`, `copies.rs`: a published folder, and the edges' copies of it.
@@ -15,6 +16,7 @@
 
 mod checks;
 mod claims;
+mod clocks;
 mod copies;
 mod dns_records;
 mod error;
@@ -23,6 +25,7 @@ mod following;
 pub(crate) mod fuzz;
 #[cfg(feature = "hosting")]
 mod hosts;
+mod introductions;
 mod known_edges;
 mod origin;
 mod partners;

@@ -116,6 +116,14 @@ impl Space {
         members.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
     }
 
+    /// Returns the role that a node with the space's ticket has, as far as this node knows. In an
+    /// open space, every node is a writer until it is removed. Returns `None` if that node may not
+    /// read the space, or the space isn't open here.
+    pub async fn role_of(&self, member: &PeerId) -> Option<Role> {
+        let member = identity::public_key(member)?;
+        self.request(|space, reply| Request::Role { space, member, reply }).await?
+    }
+
     /// Returns the status of the space on this node.
     ///
     /// # Errors

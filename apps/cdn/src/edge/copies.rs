@@ -3,6 +3,9 @@
 //! Every edge fetches and pins the whole folder if it fits its quota, and fetches again what it
 //! loses. So a copy that is lost with its edge is replaced as soon as another edge joins. While a
 //! folder is being published, edges hold it beside the one that they serve.
+//!
+//! An edge without a whole copy fetches files as visitors ask for them. It tries that by itself,
+//! since another edge's word that it holds the files doesn't show that they arrive.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,12 +15,12 @@ use std::{
 use aether_core::BlobId;
 use aether_mesh::{
     Blobs, GetError, PeerId,
-    blobs::{BlobStatus, PinError, PinScope},
+    blobs::{BlobStatus, GROUP, PinError, PinScope},
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::{AbortHandle, JoinSet},
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 use super::{Edge, Source, state::State};
@@ -31,6 +34,8 @@ const LEASE: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Delay before a failed download is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The time within which an edge must get the first bytes of a file that it lacks.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How an edge's copy of a folder stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +66,8 @@ impl From<GetError> for CopyState {
 #[derive(Default)]
 pub(super) struct Copies {
     states: BTreeMap<BlobId, CopyState>,
+    /// The folders whose last probe has failed.
+    stalled: BTreeSet<BlobId>,
     /// The folder that each edge is publishing, and when it last asked for it.
     announced: BTreeMap<PeerId, (BlobId, Instant)>,
 }
@@ -69,6 +76,11 @@ impl Copies {
     pub(super) fn of(&self, id: &str) -> CopyState {
         let state = id.parse().ok().and_then(|root| self.states.get(&root));
         state.copied().unwrap_or(CopyState::Fetching)
+    }
+
+    /// Whether a visitor would wait in vain for a file that this edge lacks.
+    pub(super) fn is_stalled(&self, id: &str) -> bool {
+        id.parse().is_ok_and(|root| self.stalled.contains(&root))
     }
 }
 
@@ -111,6 +123,7 @@ impl Edge {
             let wanted = {
                 let mut state = self.state();
                 let wanted = state.wanted_folders(instant());
+                state.copies.stalled.retain(|root| wanted.contains(root));
                 let states = &mut state.copies.states;
                 states.retain(|root, _| wanted.contains(root));
                 running.retain(|root, task| {
@@ -146,6 +159,28 @@ impl Edge {
     }
 
     async fn keep_copy(self, root: BlobId) {
+        tokio::join!(self.keep_fetching(root), self.keep_probing(root));
+    }
+
+    async fn keep_probing(&self, root: BlobId) {
+        let blobs = self.inner.node.blobs().within(root);
+        loop {
+            let copy = self.state().copies.states.get(&root).copied();
+            let has_passed = copy == Some(CopyState::Held)
+                || timeout(PROBE_TIMEOUT, probe(&blobs, root)).await.is_ok_and(|got| got.is_ok());
+            let is_news = match has_passed {
+                true => self.state().copies.stalled.remove(&root),
+                false => self.state().copies.stalled.insert(root),
+            };
+            if is_news {
+                self.inner.poll_now.notify_one();
+            }
+            let has_settled = has_passed && copy == Some(CopyState::TooLarge);
+            sleep(if has_settled { CHECK_INTERVAL } else { RETRY_INTERVAL }).await;
+        }
+    }
+
+    async fn keep_fetching(&self, root: BlobId) {
         loop {
             let state = self.fetch_copy(root).await.err().unwrap_or(CopyState::Held);
             self.set_copy(root, state);
@@ -201,6 +236,22 @@ impl Edge {
             self.set_copy(root, CopyState::Fetching);
         }
     }
+}
+
+/// Reads a byte that this edge lacks of a folder, in the way of a visitor's request.
+async fn probe(blobs: &Blobs, root: BlobId) -> Result<(), CopyState> {
+    blobs.get(root).await?;
+    let list = blobs.collection(root).await.map_err(|_| CopyState::Unavailable)?;
+    let files = list.iter().map(|(_, file)| file).filter(|file| !is_complete(blobs, &file.id));
+    // The largest also shows whether each file fits the quota.
+    let Some(file) = files.max_by_key(|file| file.size) else { return Ok(()) };
+    let held = match blobs.status(&file.id) {
+        BlobStatus::Partial { held, .. } => held,
+        _ => Vec::new(),
+    };
+    let gap = held.first().filter(|run| run.start == 0).map_or(0, |run| run.end * GROUP);
+    blobs.read(file.id, gap..gap + 1).await?;
+    Ok(())
 }
 
 fn is_complete(blobs: &Blobs, id: &BlobId) -> bool {

@@ -1,6 +1,6 @@
 //! The errors of an edge.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use aether_crdt::{LookupError, WriteError};
 use aether_mesh::{Closed, ServeError, blobs::AddError};
@@ -144,4 +144,15 @@ pub enum EdgeError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Closed(#[from] Closed),
+    /// This edge's clock is so far ahead that most edges wouldn't take a change from it.
+    #[error(
+        "nothing was changed: this edge's clock is {} minutes ahead of most others'; set the \
+         clock, or make the change at another edge",
+        ahead.as_secs() / 60
+    )]
+    #[non_exhaustive]
+    ClockAhead {
+        /// The difference.
+        ahead: Duration,
+    },
 }

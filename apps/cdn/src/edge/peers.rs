@@ -14,6 +14,7 @@ use super::{
     Edge, Location, Obstacle, PEER_TIMEOUT, Receipt,
     claims::{Claim, Holder},
     copies::CopyState,
+    introductions::Introduction,
     partners::Proof,
     roster::{Change, Cursor, Presence},
     writes::Write,
@@ -48,6 +49,9 @@ pub(super) struct Report {
     cursor: Cursor,
     /// Set only between a partner's edge and one of the site's own edges.
     proof: Option<Proof>,
+    /// Set by one of the site's own edges, until the receiver has answered it.
+    #[serde(default)]
+    introduction: Option<Introduction>,
 }
 
 fn stranger() -> Refusal {
@@ -70,7 +74,7 @@ impl Edge {
         let service = service.endpoint(super::hosts::ENDPOINT, with(self, Self::on_host_call));
         service
             .concurrency(MAX_CALLS)
-            .endpoint("report", with(self, |edge, call| ready(edge.on_report(call))))
+            .endpoint("report", with(self, Self::on_report))
             .endpoint(
                 "claim",
                 with(self, |edge, call: Call<Claim>| ready(edge.on_claim(call.caller, call.value))),
@@ -167,6 +171,7 @@ impl Edge {
     }
 
     fn report(&self, to: &PeerId, writes: Vec<Write>) -> Report {
+        let introduction = self.introduction_to(to);
         let mut state = self.state();
         Report {
             incarnation: self.inner.incarnation,
@@ -177,11 +182,15 @@ impl Edge {
             last_write: 0,
             cursor: state.roster.cursor(to),
             proof: self.proof_for(&state, to),
+            introduction,
         }
     }
 
-    fn on_report(&self, call: Call<Report>) -> Result<Report, Refusal> {
+    async fn on_report(self, call: Call<Report>) -> Result<Report, Refusal> {
         let Call { caller, value: report, .. } = call;
+        if let Some(introduction) = &report.introduction {
+            self.on_introduction(&caller, introduction).await;
+        }
         let (incarnation, number) = report.cursor;
         self.take_report(caller, report).then_some(()).ok_or_else(stranger)?;
         let known = if incarnation == self.inner.incarnation { number } else { 0 };

@@ -70,7 +70,7 @@ pub(super) enum Needs {
     ThisRelease,
 }
 
-fn millis(time: SystemTime) -> u64 {
+pub(super) fn millis(time: SystemTime) -> u64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
@@ -262,6 +262,7 @@ impl Edge {
         purges: BTreeMap<String, Purge>,
     ) -> Result<(Vec<Stamp>, Vec<usize>), EdgeError> {
         self.check_may_write()?;
+        self.check_clock()?;
         let _one_at_a_time = self.inner.publishing.lock().await;
         self.expire_purges().await?;
         let settings = records.len();

@@ -184,7 +184,7 @@ impl State {
                     CopyState::Held => true,
                     CopyState::Unwritable => false,
                     // Files are then fetched as visitors ask for them.
-                    _ => self.roster.holders(id).next().is_some(),
+                    _ => self.roster.holders(id).next().is_some() && !self.copies.is_stalled(id),
                 };
                 (!has_files).then_some(Obstacle::MissingFiles)
             }

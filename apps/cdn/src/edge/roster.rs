@@ -136,6 +136,8 @@ pub(super) struct Presence {
     pub(super) answers_dns: bool,
     /// The edge's mesh addresses whose ports are in its settings, without its peer id.
     pub(super) fixed_addresses: Vec<Multiaddr>,
+    /// The edge's clock, in milliseconds since the Unix epoch.
+    pub(super) clock: Option<u64>,
 }
 
 impl Presence {

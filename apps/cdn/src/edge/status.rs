@@ -1,10 +1,10 @@
 //! What an edge knows about its own readiness, and that of the other edges.
 
 use super::{
-    Edge, EdgeState, EdgeStatus, Obstacle, Source, copies::CopyState, roster::Presence,
-    state::State,
+    Edge, EdgeState, EdgeStatus, Obstacle, Source, copies::CopyState, purging::millis,
+    roster::Presence, state::State,
 };
-use crate::clock::instant;
+use crate::clock::{clock, instant};
 
 /// Maximum number of names that one edge can make the others judge.
 #[cfg(feature = "hosting")]
@@ -27,7 +27,7 @@ impl State {
     pub(super) fn next_presence(&mut self) -> Presence {
         self.refresh_presence();
         self.presence.version += 1;
-        let mut presence = self.presence.clone();
+        let mut presence = Presence { clock: Some(millis(clock())), ..self.presence.clone() };
         // An earlier release names no edge if all say so, and then no certificate could be ordered.
         if !presence.obstacles.is_empty() || presence.names.obstacle_to_all().is_some() {
             presence.has_origin &=

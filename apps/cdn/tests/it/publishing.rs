@@ -34,6 +34,16 @@ fn holds_files(edge: &Hosted) -> bool {
     edge.edge().roster()[0].holds_files == Some(true)
 }
 
+/// Waits until the second edge lacks files, although it knows that the first holds them.
+async fn until_left_out(second: &Hosted, first: &Hosted) {
+    let is_left_out = async || {
+        second.view_of(first).is_some_and(|holder| holder.holds_files == Some(true))
+            && second.obstacles() == [Obstacle::MissingFiles]
+            && first.named(NAME).await == [1]
+    };
+    until("it to be left out", is_left_out).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_outlives_every_edge_that_had_it_when_it_was_published() {
     let first = founder("cdn heirs").await;
@@ -78,7 +88,9 @@ async fn nothing_is_published_unless_enough_edges_can_hold_it() {
     let second = first.join(small(node("cdn quotas")), 2).await;
     publish(&first, &folder(&["a"], "1")).await.unwrap();
     let large = folder(&["a"], "2");
-    fs::write(large.path().join("film"), vec![7; 2 << 20]).unwrap();
+    for part in 0..8 {
+        fs::write(large.path().join(format!("clip{part}")), vec![part; 256 << 10]).unwrap();
+    }
     let error = publish(&first, &large).await.unwrap_err();
     assert!(matches!(error, EdgeError::TooFewCopies { held: 1, needed: 2, .. }), "{error}");
     assert!(error.to_string().contains("no room in its quota"), "{error}");
@@ -95,6 +107,31 @@ async fn nothing_is_published_unless_enough_edges_can_hold_it() {
 
     let error = publish(&second, &folder(&["a"], "3")).await.unwrap_err();
     assert!(error.to_string().contains("doesn't answer"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_is_left_out_if_one_file_exceeds_its_quota() {
+    let small = node("cdn films").configure(|config| config.blobs.store.quota = 1 << 20);
+    let first = founder("cdn films").await;
+    let files = folder(&["a"], "");
+    fs::write(files.path().join("film"), vec![7; 2 << 20]).unwrap();
+    publish(&first, &files).await.unwrap();
+    let second = first.join(small, 2).await;
+    until_left_out(&second, &first).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_is_left_out_while_its_downloads_hang() {
+    let hanging = node("cdn stalls").configure(|config| config.blobs.max_downloads = 0);
+    let first = founder("cdn stalls").await;
+    let files = folder(&["a"], "");
+    publish(&first, &files).await.unwrap();
+    let second = first.join(hanging, 2).await;
+    until_left_out(&second, &first).await;
+
+    let _added = second.node.blobs().add_path(files.path(), drop).await.unwrap();
+    until("it to be named", async || first.named(NAME).await == [1, 2]).await;
+    assert_eq!(second.get("/a").await.1, "a");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -282,6 +282,19 @@ async fn an_edge_that_cannot_read_the_settings_is_left_out_until_it_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_with_a_full_disk_names_those_that_join() {
+    let web = origin("shop").await;
+    let first = Hosted::start(node("cdn full"), settings(shop(&web), 1)).await;
+    first.node.store().simulate_full_disk(true);
+    let second = first.join(node("cdn full"), 2).await;
+    let third = second.join(node("cdn full"), 3).await;
+    for edge in [&first, &second, &third] {
+        until("all to be named", async || edge.named(NAME).await == [1, 2, 3]).await;
+    }
+    first.node.store().simulate_full_disk(false);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_that_restarts_alone_still_misses_the_others() {
     let web = origin("shop").await;
     let data = tempfile::tempdir().unwrap();

@@ -97,9 +97,11 @@ fn advice(obstacle: Obstacle, flag: &str) -> String {
             "give all edges the same cdn.domains; `aether cdn status` says why an order has failed"
                 .to_owned()
         }
-        Obstacle::Behind => "free up disk space, and mend what the log names; if the site's space \
-                             was closed, open it"
-            .to_owned(),
+        Obstacle::Behind => {
+            "check this edge's disk space and all edges' clocks, and mend what the \
+                             log names; if the site's space was closed, open it"
+                .to_owned()
+        }
         Obstacle::OriginDown => format!(
             "start the servers and check the network, or name others: `aether cdn origin{flag} URL`"
         ),

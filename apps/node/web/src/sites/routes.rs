@@ -152,7 +152,7 @@ fn problem(error: EdgeError) -> Problem {
         | EdgeError::PathRule { .. }
         | EdgeError::TooManyPurges { .. }
         | EdgeError::Rule { .. } => StatusCode::UNPROCESSABLE_ENTITY,
-        EdgeError::NoSettings => StatusCode::CONFLICT,
+        EdgeError::NoSettings | EdgeError::ClockAhead { .. } => StatusCode::CONFLICT,
         EdgeError::OnlyServes => StatusCode::FORBIDDEN,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };

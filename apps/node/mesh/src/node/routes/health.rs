@@ -91,14 +91,17 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
         reasons.push("the node is stopping".to_owned());
     }
     let config = api.node().config();
-    if let Err(full @ CommitError::DiskFull { .. }) = api.node().store().check_room(MIN_FREE_SPACE)
-    {
-        reasons.push(full.to_string());
-    }
     let Report { failures, shared_failures, serves_alone, replicas, .. } =
         api.features.report().await;
+    let fails_open = scope.local || scope.fail_open;
+    // An edge serves on a full disk, and has an obstacle once it can't.
+    let needs_room = !(fails_open && serves_alone && replicas.is_empty());
+    let room = api.node().store().check_room(MIN_FREE_SPACE);
+    if needs_room && let Err(full @ CommitError::DiskFull { .. }) = room {
+        reasons.push(full.to_string());
+    }
     reasons.extend(failures);
-    if !(scope.local || scope.fail_open) {
+    if !fails_open {
         reasons.extend(shared_failures);
     }
     let checks = replicas.iter().map(|replica| check_replica(&api, &**replica, scope.local));

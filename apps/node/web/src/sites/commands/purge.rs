@@ -108,8 +108,10 @@ async fn send(
     let reply = node.client.purge_many(host, &request).await;
     // A node of an earlier release takes one purge at a time.
     let purges = request.into_purges();
-    let ([purge], true) = (&purges[..], lacks_route(&reply)) else { return node.explain(reply) };
-    let purge = SitePurge::from(purge.clone());
+    let purge = match &purges[..] {
+        [purge] if lacks_route(&reply) => SitePurge::from(purge.clone()),
+        _ => return node.explain(reply),
+    };
     let mut purged = SitePurged::from(node.explain(node.client.purge(host, &purge).await)?);
     purged.unmatched.extend((purged.receipt.responses == 0).then_some(purge));
     Ok(purged)
