@@ -1,6 +1,6 @@
 //! Node configuration.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{net::SocketAddr, num::NonZeroU64, path::PathBuf, time::Duration};
 
 use aether_core::Genesis;
 use libp2p::Multiaddr;
@@ -18,7 +18,7 @@ use crate::{
 /// | | `Local` | `Lan` | `Internet`, `Closed` |
 /// |---|---|---|---|
 /// | listens on | loopback, free ports | all interfaces, free ports | all interfaces, port 4001 |
-/// | of QUIC and TCP, prefers | TCP | TCP | QUIC |
+/// | of QUIC and TCP, prefers | TCP | TCP | QUIC, and TCP for bulk data |
 /// | mDNS | no (it doesn't see loopback) | yes | no |
 /// | DCUtR, AutoNAT v2, UPnP | no | no | yes |
 /// | gossip heartbeat | 200 ms | 700 ms | 1 s |
@@ -66,6 +66,59 @@ impl Roles {
         let relay = self.relay.then_some("relay");
         let rendezvous = self.rendezvous.then_some("rendezvous");
         relay.into_iter().chain(rendezvous).map(str::to_owned).collect()
+    }
+}
+
+/// Whom a node relays for, and how much, if it is a relay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RelayConfig {
+    /// Whether nodes of other meshes may use the relay. They get at most half of its connections.
+    /// A node of a closed mesh can't offer this. Default: false.
+    pub any_mesh: bool,
+    /// Maximum nodes that are reachable through the relay. Default: 128.
+    pub max_reservations: usize,
+    /// Maximum relayed connections, of which one peer may have 64. Default: 1,024.
+    pub max_circuits: usize,
+    /// The bytes after which a relayed connection is closed. Its ends then make another. Default:
+    /// 1 GiB.
+    pub circuit_bytes: u64,
+    /// The time after which a relayed connection is closed. Default: an hour.
+    pub circuit_time: Duration,
+}
+
+impl RelayConfig {
+    /// The least that a relayed connection must carry, so that the largest message of any of the
+    /// mesh's protocols gets through.
+    pub const MIN_CIRCUIT_BYTES: u64 = 16 << 20;
+
+    fn check(&self) -> Result<(), String> {
+        let Self { circuit_bytes: bytes, circuit_time: time, .. } = *self;
+        if self.max_reservations == 0 {
+            Err("relay.max_reservations: must be at least 1, not 0".into())
+        } else if self.max_circuits == 0 {
+            Err("relay.max_circuits: must be at least 1, not 0".into())
+        } else if bytes < Self::MIN_CIRCUIT_BYTES {
+            Err(format!("relay.circuit_bytes: must be at least 16 MiB, not {bytes} bytes"))
+        } else if !(120..=30 * 24 * 3600).contains(&time.as_secs()) {
+            Err(format!("relay.circuit_time: must be from 2 minutes to 30 days, not {time:?}"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Default for RelayConfig {
+    /// A relay carries long-lived connections, not just hole punching, so these exceed libp2p's
+    /// defaults. All members probe each other, so three sites of ten nodes need 300 circuits.
+    fn default() -> Self {
+        Self {
+            any_mesh: false,
+            max_reservations: 128,
+            max_circuits: 1024,
+            circuit_bytes: 1 << 30,
+            circuit_time: Duration::from_secs(3600),
+        }
     }
 }
 
@@ -171,9 +224,16 @@ pub struct Config {
     pub relays: Vec<Multiaddr>,
     /// Services that the node provides to peers.
     pub roles: Roles,
-    /// Whether an Internet node automatically acts as a relay once it is directly reachable. It
-    /// then relays at most 1,024 connections, or 64 per peer, each for at most an hour and 1 GiB.
+    /// Whether an Internet node automatically acts as a relay once it is directly reachable.
     pub relay_when_public: bool,
+    /// The relay's quotas.
+    pub relay: RelayConfig,
+    /// Maximum bytes per second that the node sends to all peers together, including what it
+    /// relays. The transports' headers don't count. Default: no limit.
+    pub max_upload: Option<NonZeroU64>,
+    /// Maximum bytes per second that the node takes from all peers together. A peer is slowed down
+    /// once it has filled a [stream's](crate::Stream) window. Default: no limit.
+    pub max_download: Option<NonZeroU64>,
     /// The program name and version advertised to peers. At most 64 bytes.
     pub agent: String,
     /// Resource limits.
@@ -232,6 +292,9 @@ impl Config {
             relays: Vec::new(),
             roles: Roles::default(),
             relay_when_public: true,
+            relay: RelayConfig::default(),
+            max_upload: None,
+            max_download: None,
             agent: concat!("aether/", env!("CARGO_PKG_VERSION")).to_owned(),
             limits,
             outbox: OutboxConfig::default(),
@@ -265,6 +328,7 @@ impl Config {
     /// | `outbox.max_batch` | from 1 to 65,536 bytes, the most that an envelope carries |
     /// | `limits.max_outbox` | 65,536 bytes at least, or the largest message would never fit |
     /// | `limits.max_topics` | from 1 to 96; the node has some of its own |
+    /// | `relay` | no quota of 0; circuits of at least 16 MiB, and of 2 minutes to 30 days |
     ///
     /// # Errors
     ///
@@ -291,7 +355,7 @@ impl Config {
         if self.limits.max_topics == 0 || self.limits.max_topics > 96 {
             return Err("limits.max_topics: must be between 1 and 96".into());
         }
-        Ok(())
+        self.relay.check()
     }
 }
 
@@ -317,7 +381,11 @@ mod tests {
         fn without_peer() -> Vec<Multiaddr> {
             vec!["/ip4/127.0.0.1/tcp/1".parse().unwrap()]
         }
-        let changes: [(&str, Change); 6] = [
+        let changes: [(&str, Change); 10] = [
+            ("relay.max_reservations: ", |config| config.relay.max_reservations = 0),
+            ("relay.max_circuits: ", |config| config.relay.max_circuits = 0),
+            ("relay.circuit_bytes: ", |config| config.relay.circuit_bytes = 128 << 10),
+            ("relay.circuit_time: ", |config| config.relay.circuit_time = Duration::MAX),
             ("rendezvous: ", |config| config.rendezvous = without_peer()),
             ("relays: ", |config| config.relays = without_peer()),
             ("outbox.max_batch: ", |config| config.outbox.max_batch = 0),

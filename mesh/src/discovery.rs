@@ -94,6 +94,11 @@ pub(crate) fn is_relayed(address: &Multiaddr) -> bool {
     address.iter().any(|part| part == Protocol::P2pCircuit)
 }
 
+/// Whether an address is one of QUIC.
+pub(crate) fn is_quic(address: &Multiaddr) -> bool {
+    address.iter().any(|part| part == Protocol::QuicV1)
+}
+
 /// Returns the relay that an address goes through.
 pub(crate) fn relay(address: &Multiaddr) -> Option<PeerId> {
     let mut last = None;

@@ -37,6 +37,11 @@ pub(crate) enum Command {
         number: u64,
         envelope: Bytes,
     },
+    /// Reports a valid envelope that came from a neighbour's cache, and not by gossip.
+    Repaired {
+        topic: TopicId,
+        envelope: Bytes,
+    },
     Verdict {
         id: [u8; 20],
         from: PublicKey,

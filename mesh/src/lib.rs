@@ -118,8 +118,8 @@ pub use self::{
     blobs::{BlobStore, Blobs, GetError},
     common::{clock::Clock, handle::Closed},
     config::{
-        AccessConfig, BlobsConfig, Config, InboxConfig, Limits, OutboxConfig, Preset, Roles,
-        RosterConfig, ServicesConfig,
+        AccessConfig, BlobsConfig, Config, InboxConfig, Limits, OutboxConfig, Preset, RelayConfig,
+        Roles, RosterConfig, ServicesConfig,
     },
     discovery::{
         dns::NameServer,
@@ -127,7 +127,10 @@ pub use self::{
     },
     membership::{Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
-    net::{Connection, Direction, NetworkStatus, WrongClock},
+    net::{
+        CircuitLimits, Connection, Direction, NetworkStatus, WrongClock,
+        transport::tcp_congestion_control,
+    },
     node::{AccessError, BlockError, Builder, Node, Running, SpawnError},
     pubsub::{
         Arrival, Arrivals, Event, Hop, MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, Message,
@@ -139,7 +142,8 @@ pub use self::{
         ServeError, Service, ServiceHandle,
     },
     streams::{
-        AcceptError, FrameReader, FrameWriter, Incoming, MAX_STREAM_NAME, OpenError, Stream,
+        AcceptError, ByteCount, FrameReader, FrameWriter, Incoming, MAX_STREAM_NAME, OpenError,
+        Stream,
     },
 };
 pub use aether_core::BlobId;

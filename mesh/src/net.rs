@@ -7,8 +7,8 @@ mod pings;
 mod task;
 pub(crate) mod transport;
 
-pub use self::task::{Connection, Direction, NetworkStatus, WrongClock};
+pub use self::task::{CircuitLimits, Connection, Direction, NetworkStatus, WrongClock};
 pub(crate) use self::{
     channels::{AccessHooks, EventSenders},
-    task::{Network, Parts},
+    task::{Network, Parts, Query},
 };

@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use aether_core::{MeshId, SecretKey};
 use aether_store::Store;
 use libp2p::{Multiaddr, PeerId};
-use tokio::sync::{broadcast, mpsc, oneshot};
+use tokio::sync::{broadcast, mpsc};
 
 pub use self::{
     builder::{Builder, SpawnError},
@@ -36,10 +36,10 @@ use crate::{
     identity::{peer_id, public_key},
     membership::{self, Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
-    net::NetworkStatus,
+    net::{CircuitLimits, NetworkStatus, Query},
     pubsub::{self, LargeMessages, MAX_TOPIC_NAME, OWN_TOPICS, Topic, TopicError},
     services::{self, Announced, Client, ServeError, Service, ServiceHandle},
-    streams::{self, AcceptError, Incoming, OpenError, Stream},
+    streams::{self, AcceptError, Incoming, OpenError, Stream, Traffic},
 };
 
 /// A member of a mesh.
@@ -70,7 +70,7 @@ struct Inner {
     config: Config,
     metrics: MetricsRegistry,
     network: mpsc::Sender<Command>,
-    status: mpsc::Sender<oneshot::Sender<NetworkStatus>>,
+    status: mpsc::Sender<Query>,
     topics: mpsc::Sender<pubsub::Request>,
     members: mpsc::Sender<membership::Request>,
     services: mpsc::Sender<services::Request>,
@@ -181,13 +181,24 @@ impl Node {
     ///
     /// Takes a round trip, or a dial of at most 10 seconds. Cancelling leaves nothing open.
     pub async fn open_stream(&self, peer: PeerId, name: &str) -> Result<Stream, OpenError> {
+        self.open(peer, name, Traffic::Messages).await
+    }
+
+    /// Like [`open_stream`](Self::open_stream), for a transfer whose rate matters more than its
+    /// delay. It takes TCP if the peer can be dialed there, even if other streams take QUIC. Making
+    /// that connection delays the first such stream, by up to two seconds.
+    pub async fn open_bulk_stream(&self, peer: PeerId, name: &str) -> Result<Stream, OpenError> {
+        self.open(peer, name, Traffic::Bulk).await
+    }
+
+    async fn open(&self, peer: PeerId, name: &str, traffic: Traffic) -> Result<Stream, OpenError> {
         let protocol = streams::protocol(&self.mesh(), name)
             .ok_or_else(|| OpenError::Name { name: name.to_owned() })?;
         if peer == self.id() {
             let reason = "it is this node itself".to_owned();
             return Err(OpenError::Unreachable { peer, reason });
         }
-        streams::open(&self.inner.network, peer, protocol, name).await
+        streams::open(&self.inner.network, peer, protocol, name, traffic).await
     }
 
     /// Offers a service under this name to every node of the mesh, including this one.
@@ -257,7 +268,13 @@ impl Node {
 
     /// Returns the current addresses and connections.
     pub async fn status(&self) -> Result<NetworkStatus, Closed> {
-        request(&self.inner.status, |reply| reply).await
+        request(&self.inner.status, Query::Status).await
+    }
+
+    /// Returns the limits of each connected relay that this node listens through or has dialed
+    /// through, by the relay's id.
+    pub async fn circuit_limits(&self) -> Result<BTreeMap<PeerId, CircuitLimits>, Closed> {
+        request(&self.inner.status, Query::CircuitLimits).await
     }
 
     /// Adds a seed address, and dials it if the node needs more peers.

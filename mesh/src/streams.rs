@@ -21,10 +21,10 @@ use tokio::{
 };
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 
-pub use self::channel::{FrameReader, FrameWriter};
+pub use self::channel::{ByteCount, FrameReader, FrameWriter};
 pub(crate) use self::{
     behaviour::{Behaviour, Event},
-    handler::{OpenFailure, OpenRequest, OutboundStream},
+    handler::{OpenFailure, OpenRequest, OutboundStream, Traffic},
 };
 use crate::common::handle::{Closed, KeepAlive, request};
 
@@ -176,10 +176,11 @@ pub(crate) async fn open(
     peer: PeerId,
     protocol: StreamProtocol,
     name: &str,
+    traffic: Traffic,
 ) -> Result<Stream, OpenError> {
     let unreachable = |reason: &str| OpenError::Unreachable { peer, reason: reason.to_owned() };
     let (reply, answer) = oneshot::channel();
-    let opening = OpenRequest { protocol, reply };
+    let opening = OpenRequest { protocol, traffic, reply };
     network.send(Request::Open { peer, opening }.into()).await.map_err(|_| Closed)?;
     let Ok(answer) = tokio::time::timeout(OPEN_TIMEOUT, answer).await else {
         return Err(unreachable(

@@ -9,20 +9,20 @@ services:
     <<: *node
     ports: !reset []
     environment:
-      AETHER_NETWORK__LISTEN: /ip4/10.99.0.11/udp/4001/quic-v1
+      AETHER_NETWORK__LISTEN: /ip4/10.99.0.11/tcp/4001
       AETHER_API__LISTEN: 127.0.0.11:7070
       AETHER_KV__ETCD: 127.0.0.11:2379
   node2:
     <<: *node
     ports: !reset []
     environment:
-      AETHER_NETWORK__LISTEN: /ip4/10.99.0.12/udp/4001/quic-v1
+      AETHER_NETWORK__LISTEN: /ip4/10.99.0.12/tcp/4001
       AETHER_API__LISTEN: 127.0.0.12:7070
       AETHER_KV__ETCD: 127.0.0.12:2379
   node3:
     <<: *node
     ports: !reset []
     environment:
-      AETHER_NETWORK__LISTEN: /ip4/10.99.0.13/udp/4001/quic-v1
+      AETHER_NETWORK__LISTEN: /ip4/10.99.0.13/tcp/4001
       AETHER_API__LISTEN: 127.0.0.13:7070
       AETHER_KV__ETCD: 127.0.0.13:2379

@@ -22,7 +22,7 @@ use crate::{
     driver::Command,
     identity::peer_id,
     streams::{
-        self, Stream,
+        self, Stream, Traffic,
         framed::{Framed, IoEvent, Pipe},
     },
 };
@@ -113,7 +113,8 @@ async fn open(parts: &Parts, peer: &PublicKey) -> io::Result<Stream> {
         Some(circle) => circle.greeting(peer).await.ok_or(io::ErrorKind::PermissionDenied)?,
         None => Vec::new(),
     };
-    let opened = streams::open(&parts.network, peer, parts.protocol.clone(), "blobs");
+    let opened =
+        streams::open(&parts.network, peer, parts.protocol.clone(), "blobs", Traffic::Bulk);
     let mut stream = opened.await.map_err(io::Error::other)?;
     stream.write_all(&greeting).await?;
     Ok(stream)

@@ -262,6 +262,12 @@ impl Dialer {
         self.connected.remove(&peer);
     }
 
+    /// Neither counts a peer as connected nor dials it, until it is discovered again.
+    pub(crate) fn forget(&mut self, peer: &PeerId) {
+        self.connected.remove(peer);
+        self.candidates.remove(peer);
+    }
+
     /// Records a failed dial. Dials by other components, which may use different addresses, don't
     /// cause a backoff.
     pub(crate) fn on_dial_failed(&mut self, now: Time, peer: PeerId) {

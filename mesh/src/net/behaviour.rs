@@ -59,6 +59,16 @@ pub(crate) fn identify_protocol(mesh: &MeshId) -> String {
     format!("/aether/{}", mesh.short())
 }
 
+/// Nodes of all releases drop a peer that announces another mesh, so a relay for any mesh has a
+/// prefix of its own. Its fellow members know it by its link protocol.
+fn own_identify_protocol(config: &Config) -> String {
+    let mesh = config.genesis.mesh_id();
+    match config.relay.any_mesh {
+        true => format!("/aether-relay/{}", mesh.short()),
+        false => identify_protocol(&mesh),
+    }
+}
+
 /// Returns the name of the given version of the link protocol.
 pub(crate) fn link_protocol(mesh: &MeshId, version: u32) -> StreamProtocol {
     let name = format!("/aether/{}/link/{version}", mesh.short());
@@ -100,7 +110,7 @@ impl Behaviour {
                 // dialing, including loopback. A dial ends when any node answers, and on a loopback
                 // address this node would answer itself. The dialer tracks the usable addresses
                 // instead.
-                identify::Config::new(identify_protocol(&mesh), key.public())
+                identify::Config::new(own_identify_protocol(config), key.public())
                     .with_cache_size(0)
                     .with_agent_version(config.agent.clone())
                     .with_push_listen_addr_updates(true),
@@ -128,6 +138,7 @@ impl Behaviour {
                 local,
                 streams::common_protocol(&mesh),
                 config.limits.max_streams,
+                internet,
             ),
             mdns: mdns.into(),
             relay_client,
@@ -180,18 +191,17 @@ fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<Memo
 /// 60 per IP address, which an office behind one address would soon exhaust.
 const RELAY_BURST: NonZeroU32 = NonZeroU32::new(60).expect("the constant is not zero");
 
-/// Builds the relay server, unless this node never relays. The relay carries long-lived
-/// connections, not just hole punching, so its limits on circuit duration, bytes and count exceed
-/// libp2p's defaults. All members probe each other, so three sites of ten nodes need 300 circuits.
+/// Builds the relay server, unless this node never relays.
 fn relay_server(local: PeerId, config: &Config) -> Option<relay::Behaviour> {
     let is_asked = config.roles.relay;
     if !is_asked && (!config.relay_when_public || !config.preset.is_internet()) {
         return None;
     }
     let limits = relay::Config {
-        max_circuit_duration: Duration::from_secs(3600),
-        max_circuit_bytes: 1 << 30,
-        max_circuits: 1024,
+        max_circuit_duration: config.relay.circuit_time,
+        max_circuit_bytes: config.relay.circuit_bytes,
+        max_circuits: config.relay.max_circuits,
+        max_reservations: config.relay.max_reservations,
         max_circuits_per_peer: 64,
         reservation_rate_limiters: Vec::new(),
         circuit_src_rate_limiters: Vec::new(),

@@ -11,7 +11,8 @@
 //! - A node's mesh has two or three peers, where gossipsub's default is five to twelve. That makes
 //!   under two copies of a message for each node instead of six, and a few more hops. An author
 //!   sends to all its neighbours. A node that is missed asks for the message when a neighbour
-//!   announces it (IHAVE), at the next heartbeat, or else the inbox repairs the gap.
+//!   announces it (IHAVE), at the next heartbeat, or else the inbox repairs the gap. A peer
+//!   that has only stock gossipsub is sent every message.
 //! - IHAVE is limited to 700 ids: gossipsub rejects control messages above 16 KiB, which its
 //!   default of 5000 ids exceeds.
 //! - The per-peer queue is bounded in messages: 256, or at most 16 MiB.

@@ -16,7 +16,10 @@ mod link;
 mod maintenance;
 mod probes;
 mod providers;
+mod relaying;
 mod status;
+mod stock_peers;
+mod tcp_dials;
 mod trimming;
 mod upgrade;
 
@@ -38,11 +41,16 @@ use libp2p::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-pub use self::status::{Connection, Direction, NetworkStatus, WrongClock};
+pub(crate) use self::status::Query;
 use self::{
     external_addresses::ExternalState,
     providers::{Records, Searches},
+    tcp_dials::TcpDial,
     upgrade::Backoff,
+};
+pub use self::{
+    relaying::CircuitLimits,
+    status::{Connection, Direction, NetworkStatus, WrongClock},
 };
 use super::{
     behaviour::{Behaviour, BehaviourEvent},
@@ -132,6 +140,8 @@ pub(crate) struct Network {
     /// The admission check of a closed mesh.
     admission: Option<Admission>,
     relays: Relays,
+    /// The limits of the relays that this node has used.
+    circuit_limits: BTreeMap<PeerId, CircuitLimits>,
     external: ExternalState,
     requests: BTreeSet<OutboundRequestId>,
     next_tick: Time,
@@ -150,6 +160,11 @@ struct Peer {
     connections: BTreeMap<ConnectionId, Link>,
     topics: BTreeSet<TopicId>,
     linked: bool,
+    /// Whether the peer is of another mesh, and only uses this node as its relay.
+    is_guest: bool,
+    /// Whether the peer has only libp2p's protocols.
+    is_stock: bool,
+    tcp: TcpDial,
     /// Whether the peer accepts the link's stream, which older releases lack.
     has_link_stream: bool,
     agent: String,
@@ -237,6 +252,7 @@ impl Network {
             records: Records::default(),
             admission: access.map(|access| access.admission),
             relays: Relays::new(config.relays.clone()),
+            circuit_limits: BTreeMap::new(),
             external: ExternalState::default(),
             requests: BTreeSet::new(),
             next_tick: Time::ZERO,
@@ -253,7 +269,7 @@ impl Network {
     pub(crate) async fn run(
         mut self,
         mut commands: mpsc::Receiver<Command>,
-        mut status: mpsc::Receiver<oneshot::Sender<NetworkStatus>>,
+        mut status: mpsc::Receiver<Query>,
     ) {
         self.start();
         let mut batch = Vec::new();
@@ -271,7 +287,7 @@ impl Network {
                         self.on_command(command);
                     }
                 }
-                Some(reply) = status.recv() => drop(reply.send(self.status())),
+                Some(query) = status.recv() => self.answer(query),
                 Some(resolved) = self.resolved.1.recv() => self.on_resolved(resolved),
                 // Yield before forwarding gossip. The task resumes after the runtime has polled its
                 // sockets, so pending input is received before messages are forwarded.
@@ -339,6 +355,7 @@ impl Network {
             Command::Join { topic } => self.join(topic),
             Command::Leave { topic } => self.leave(topic),
             Command::Publish { topic, number, envelope } => self.publish(topic, number, envelope),
+            Command::Repaired { topic, envelope } => self.pass_to_stock_peers(topic, &envelope),
             Command::Verdict { id, from, verdict } => self.verdicts.push((id, from, verdict)),
             Command::Send { to, frame } => self.send(to, frame),
             Command::Ping { to, frame } => self.send_ping(to, frame),
@@ -366,8 +383,7 @@ impl Network {
                 let _ = reply.send(streams.accept(protocol, name, queue));
             }
             Command::Stream(streams::Request::Open { peer, opening }) => {
-                let addresses = self.dialer.addresses(&peer).to_vec();
-                self.swarm.behaviour_mut().streams.open(peer, addresses, opening);
+                self.open_stream(peer, opening)
             }
             Command::Provide { key } => self.provide(&key),
             Command::StopProviding { key } => self.stop_providing(&key),

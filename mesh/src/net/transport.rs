@@ -22,6 +22,8 @@ mod security;
 #[cfg(feature = "bench")]
 pub(crate) mod simulated;
 mod tcp_first;
+mod tcp_options;
+mod throttle;
 
 use std::{io, time::Duration};
 
@@ -36,6 +38,7 @@ use libp2p::{
 };
 use prometheus_client::registry::Registry;
 
+pub use self::tcp_options::tcp_congestion_control;
 use self::{
     close_timeout::CloseTimeout, delay::Delay, end_streams::EndStreams, multiplexer::Yamux,
     peer_check::PeerCheck, reloading_dns::ReloadingDns, security::Security, tcp_first::TcpFirst,
@@ -70,14 +73,17 @@ pub(crate) fn build(
     registry: &mut Registry,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, io::Error> {
     let noise = noise::Config::new(key).map_err(io::Error::other)?;
-    let tcp = || tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
+    let tcp = || {
+        let sockets = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
+        sockets.map(|socket, _| tcp_options::apply(socket))
+    };
     let web = websocket::Config::new(ReloadingDns::new(tcp(), dns.clone()))
         .upgrade(Version::V1)
         .authenticate(noise.clone())
         .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
     let streams = tcp()
-        .map(move |socket, _| delay.wrap(with_timeout(socket)))
+        .map(move |socket, _| delay.wrap(socket))
         .upgrade(Version::V1)
         .authenticate(Security::new(key, noise.clone())?)
         .multiplex(Yamux)
@@ -87,14 +93,7 @@ pub(crate) fn build(
         .authenticate(noise)
         .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
-    let mut quic = quic::Config::new(key);
-    quic.max_concurrent_stream_limit = MAX_STREAMS as u32;
-    if let Some(window) = window(&config.limits) {
-        quic.max_connection_data = window;
-        // Keep one stream from using the whole connection window.
-        quic.max_stream_data = window / 3 * 2;
-    }
-    let quic = quic::tokio::Transport::new(quic)
+    let quic = quic::tokio::Transport::new(quic_config(key, &config.limits))
         .map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)));
     let direct = OrTransport::new(quic, streams).map(|either, _| match either {
         Either::Left(quic) => quic,
@@ -120,7 +119,7 @@ pub(crate) fn build(
             .and_then(move |(peer, muxer), point| exchange(admission, peer, muxer, point))
             .boxed(),
     };
-    let counted = libp2p::metrics::BandwidthTransport::new(all, registry);
+    let counted = libp2p::metrics::BandwidthTransport::new(throttle::wrap(all, config), registry);
     let counted = counted
         .map(move |(peer, muxer), _| {
             let muxer = hearing.wrap(peer, CloseTimeout::new(muxer));
@@ -129,20 +128,6 @@ pub(crate) fn build(
         .boxed();
     let checked = PeerCheck::new(counted).boxed();
     Ok(if config.preset.is_internet() { checked } else { TcpFirst::new(checked).boxed() })
-}
-
-/// Makes Linux close a connection whose bytes stay unacknowledged for as long as QUIC would wait.
-/// TCP's retransmissions back off, so after an outage a new connection works sooner than the old.
-fn with_timeout(socket: tcp::tokio::TcpStream) -> tcp::tokio::TcpStream {
-    #[cfg(target_os = "linux")]
-    {
-        const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
-        let options = socket2::SockRef::from(&socket.0);
-        if let Err(error) = options.set_tcp_user_timeout(Some(UNACKNOWLEDGED)) {
-            tracing::debug!(%error, "failed to set a TCP connection's timeout");
-        }
-    }
-    socket
 }
 
 /// Builds multiplexed plaintext TCP, for benchmarks.
@@ -155,6 +140,17 @@ fn plain(key: &identity::Keypair) -> Boxed<(PeerId, StreamMuxerBox)> {
         .multiplex(Yamux)
         .timeout(UPGRADE_TIMEOUT);
     streams.map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer))).boxed()
+}
+
+fn quic_config(key: &identity::Keypair, limits: &Limits) -> quic::Config {
+    let mut quic = quic::Config::new(key);
+    quic.max_concurrent_stream_limit = MAX_STREAMS as u32;
+    if let Some(window) = window(limits) {
+        quic.max_connection_data = window;
+        // Keep one stream from using the whole connection window.
+        quic.max_stream_data = window / 3 * 2;
+    }
+    quic
 }
 
 /// Returns the QUIC receive window per connection, such that all connections fit in a quarter of

@@ -204,6 +204,11 @@ impl Builder {
             (None, None) => identity::generate()?,
         };
         let credentials = select_credentials(&mut config, self.join, &key)?;
+        if config.relay.any_mesh && credentials.is_some() {
+            let why = "relay.any_mesh: a node of a closed mesh admits only its members; run the \
+                       relay as a node of an open mesh";
+            return Err(SpawnError::Config(why.to_owned()));
+        }
         let storage = config.clone();
         let opened = tokio::task::spawn_blocking(move || Storage::open(&storage));
         let opened = opened.await.map_err(std::io::Error::other)??;

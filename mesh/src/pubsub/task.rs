@@ -588,11 +588,14 @@ impl TopicsDriver {
     }
 
     /// Passes an input to the inbox. If that makes it accept an envelope of a topic that is being
-    /// recorded, records the envelope. Forgeries, copies and replays so stay out of the recording.
+    /// recorded, records the envelope. One that fills a gap is reported to the network. Forgeries,
+    /// copies and replays so stay out of both.
     fn feed_inbox(&mut self, input: inbox::Input) {
+        let is_repair = |origin: &inbox::Origin| matches!(origin, inbox::Origin::Link { .. });
         let candidate = match &input {
             inbox::Input::Verified { topic, envelope, origin, .. }
-                if self.recordings.is_on(topic) && !self.has_accepted(topic, envelope) =>
+                if (is_repair(origin) || self.recordings.is_on(topic))
+                    && !self.has_accepted(topic, envelope) =>
             {
                 Some((*topic, envelope.clone(), *origin))
             }
@@ -603,6 +606,9 @@ impl TopicsDriver {
             && self.has_accepted(&topic, &envelope)
         {
             self.recordings.record(&topic, &envelope, origin.into());
+            if is_repair(&origin) {
+                self.commands.push(Command::Repaired { topic, envelope: envelope.bytes().clone() });
+            }
         }
     }
 

@@ -52,7 +52,13 @@ impl Connector {
                 Err(_) => Err("the node has stopped".into()),
             };
         }
-        let opening = streams::open(&self.network, peer, self.protocol.clone(), "services");
+        let opening = streams::open(
+            &self.network,
+            peer,
+            self.protocol.clone(),
+            "services",
+            streams::Traffic::Messages,
+        );
         match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
             Ok(Ok(stream)) => Ok(Box::new(stream)),
             Ok(Err(OpenError::NotTaken { .. })) => {

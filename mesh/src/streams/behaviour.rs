@@ -20,9 +20,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
     AcceptError, MAX_NAMES, Stream,
-    handler::{AcceptUpgrade, Handler, InboundStream, OpenFailure, OpenRequest},
+    handler::{AcceptUpgrade, Handler, InboundStream, OpenFailure, OpenRequest, Traffic},
 };
-use crate::discovery::is_relayed;
+use crate::discovery::{is_quic, is_relayed};
 
 /// Maximum streams waiting for a connection, across all peers.
 const MAX_WAITING: usize = 1024;
@@ -30,13 +30,18 @@ const MAX_WAITING: usize = 1024;
 /// Number of ticks to wait for a peer's address to be discovered.
 const MAX_WAIT_TICKS: u32 = 4;
 
-/// An event for the network driver's metrics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Number of ticks for which an idle connection is kept for more bulk data: a minute.
+const BULK_LINGER_TICKS: u32 = 120;
+
+/// An event for the network driver.
+#[derive(Debug)]
 pub(crate) enum Event {
     /// A stream was closed because the program doesn't accept them fast enough.
     BacklogFull,
     /// A stream was closed because its peer has too many open.
     OverLimit,
+    /// The peer of a bulk stream is now connected, but perhaps not yet by TCP.
+    Reached(PeerId, OpenRequest),
 }
 
 type Action = ToSwarm<Event, OpenRequest>;
@@ -45,6 +50,8 @@ pub(crate) struct Behaviour {
     local: PeerId,
     /// Maximum inbound streams per peer.
     max_streams: usize,
+    /// Whether streams other than bulk data prefer QUIC.
+    prefers_quic: bool,
     /// Listeners by protocol.
     listeners: BTreeMap<String, Listener>,
     /// The protocol shared by all stream names, under which any stream can be opened.
@@ -73,9 +80,29 @@ struct Peer {
     permits: Arc<Semaphore>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Path {
+    Quic,
+    /// Any other direct connection.
+    Tcp,
+    Relayed,
+}
+
+impl Path {
+    fn of(address: &Multiaddr) -> Self {
+        match address {
+            _ if is_relayed(address) => Self::Relayed,
+            _ if is_quic(address) => Self::Quic,
+            _ => Self::Tcp,
+        }
+    }
+}
+
 struct Connection {
-    relayed: bool,
+    path: Path,
     dialed: bool,
+    /// The number of ticks since it last carried a stream.
+    idle_ticks: u32,
     /// Shared by the connection's streams, its handler and this struct.
     in_use: Arc<()>,
 }
@@ -87,10 +114,16 @@ impl Connection {
 }
 
 impl Behaviour {
-    pub(crate) fn new(local: PeerId, common: StreamProtocol, max_streams: usize) -> Self {
+    pub(crate) fn new(
+        local: PeerId,
+        common: StreamProtocol,
+        max_streams: usize,
+        prefers_quic: bool,
+    ) -> Self {
         Self {
             local,
             max_streams,
+            prefers_quic,
             listeners: BTreeMap::new(),
             protocols: watch::Sender::new(AcceptUpgrade::new(common.clone(), Vec::new())),
             common,
@@ -134,7 +167,11 @@ impl Behaviour {
     /// Opens a stream, dialing the peer if necessary. If no address is known, waits a second or two
     /// for one.
     pub(crate) fn open(&mut self, peer: PeerId, addresses: Vec<Multiaddr>, request: OpenRequest) {
-        if let Some(connection) = self.best_connection(&peer) {
+        if let Some(connection) = self.best_connection(&peer, request.traffic) {
+            let state = self.peers.get_mut(&peer);
+            if let Some(used) = state.and_then(|state| state.connections.get_mut(&connection)) {
+                used.idle_ticks = 0;
+            }
             let handler = NotifyHandler::One(connection);
             let event = request;
             return self.push_action(ToSwarm::NotifyHandler { peer_id: peer, handler, event });
@@ -170,6 +207,10 @@ impl Behaviour {
     /// Fails requests to peers whose address wasn't found in time. Call on every network tick.
     pub(crate) fn on_tick(&mut self) {
         self.prune_listeners();
+        for connection in self.peers.values_mut().flat_map(|peer| peer.connections.values_mut()) {
+            connection.idle_ticks =
+                if connection.is_idle() { connection.idle_ticks.saturating_add(1) } else { 0 };
+        }
         let waiting = &mut self.waiting;
         self.unknown.retain(|peer, ticks| {
             *ticks += 1;
@@ -190,19 +231,30 @@ impl Behaviour {
     /// open while it carries streams. Each side closes only connections that it dialed, because the
     /// two sides may disagree on which connection is older and would otherwise close both.
     pub(crate) fn surplus(&self, peer: &PeerId) -> impl Iterator<Item = ConnectionId> {
-        let best = self.best_connection(peer);
+        let best = self.best_connection(peer, Traffic::Messages);
+        let for_bulk = self.best_connection(peer, Traffic::Bulk);
+        let is_kept = move |id: ConnectionId, connection: &Connection| {
+            Some(id) == best || Some(id) == for_bulk && connection.idle_ticks < BULK_LINGER_TICKS
+        };
         let connections = self.peers.get(peer).into_iter().flat_map(|peer| &peer.connections);
         let own = connections.filter(|(_, connection)| connection.dialed && connection.is_idle());
-        own.map(|(id, _)| *id).filter(move |id| Some(*id) != best)
+        own.filter(move |(id, connection)| !is_kept(**id, connection)).map(|(id, _)| *id)
     }
 
-    /// Returns the connection on which to open streams. Prefers a direct one, then one dialed by
-    /// the smaller peer id, then the oldest.
-    fn best_connection(&self, peer: &PeerId) -> Option<ConnectionId> {
+    /// Returns the connection on which to open streams. Prefers a direct one, then the transport
+    /// for the traffic, then one dialed by the smaller peer id, then the oldest.
+    fn best_connection(&self, peer: &PeerId, traffic: Traffic) -> Option<ConnectionId> {
+        let takes_quic = self.prefers_quic && traffic == Traffic::Messages;
+        let preferred = if takes_quic { Path::Quic } else { Path::Tcp };
         let connections = &self.peers.get(peer)?.connections;
         let rank = |(id, connection): &(&ConnectionId, &Connection)| {
             let is_dialed_by_smaller = connection.dialed == (self.local < *peer);
-            (connection.relayed, !is_dialed_by_smaller, **id)
+            (
+                connection.path == Path::Relayed,
+                connection.path != preferred,
+                !is_dialed_by_smaller,
+                **id,
+            )
         };
         connections.iter().min_by_key(rank).map(|(id, _)| *id)
     }
@@ -223,7 +275,7 @@ impl Behaviour {
         &mut self,
         peer: PeerId,
         connection: ConnectionId,
-        (dialed, relayed): (bool, bool),
+        (dialed, path): (bool, Path),
     ) -> Handler {
         let max_streams = self.max_streams;
         let (in_use, protocols) = (Arc::new(()), self.protocols.subscribe());
@@ -231,7 +283,7 @@ impl Behaviour {
             connections: BTreeMap::new(),
             permits: Arc::new(Semaphore::new(max_streams)),
         });
-        let new = Connection { relayed, dialed, in_use: in_use.clone() };
+        let new = Connection { path, dialed, idle_ticks: 0, in_use: in_use.clone() };
         state.connections.insert(connection, new);
         Handler::new(protocols, in_use)
     }
@@ -247,7 +299,12 @@ impl Behaviour {
     fn open_waiting(&mut self, peer: PeerId) {
         self.unknown.remove(&peer);
         for request in self.waiting.remove(&peer).into_iter().flatten() {
-            self.open(peer, Vec::new(), request);
+            match request.traffic {
+                Traffic::Messages => self.open(peer, Vec::new(), request),
+                Traffic::Bulk => {
+                    self.push_action(ToSwarm::GenerateEvent(Event::Reached(peer, request)))
+                }
+            }
         }
     }
 
@@ -282,7 +339,7 @@ impl NetworkBehaviour for Behaviour {
         local: &Multiaddr,
         _: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(self.on_connected(peer, connection, (false, is_relayed(local))))
+        Ok(self.on_connected(peer, connection, (false, Path::of(local))))
     }
 
     fn handle_established_outbound_connection(
@@ -294,7 +351,7 @@ impl NetworkBehaviour for Behaviour {
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
         // In hole punching both ends dial, one of them in the listener role.
-        Ok(self.on_connected(peer, connection, (role.is_dialer(), is_relayed(address))))
+        Ok(self.on_connected(peer, connection, (role.is_dialer(), Path::of(address))))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -354,7 +411,7 @@ mod tests {
     use super::*;
 
     fn behaviour(local: PeerId) -> Behaviour {
-        Behaviour::new(local, StreamProtocol::new("/stream"), 1)
+        Behaviour::new(local, StreamProtocol::new("/stream"), 1, true)
     }
 
     #[test]
@@ -364,14 +421,32 @@ mod tests {
         let best = |local, peer, dialed: [bool; 2]| {
             let mut behaviour = behaviour(local);
             for (number, dialed) in dialed.into_iter().enumerate() {
-                drop(behaviour.on_connected(peer, id(number), (dialed, false)));
+                drop(behaviour.on_connected(peer, id(number), (dialed, Path::Quic)));
             }
-            behaviour.best_connection(&peer).map(|best| dialed[usize::from(best == id(1))])
+            behaviour
+                .best_connection(&peer, Traffic::Messages)
+                .map(|best| dialed[usize::from(best == id(1))])
         };
         // Each side sees its own outbound connection established first.
         let [here, there] = [best(one, other, [true, false]), best(other, one, [true, false])];
         assert_eq!(here, Some(one < other));
         assert_eq!(there, Some(other < one));
+    }
+
+    #[test]
+    fn bulk_data_takes_tcp_which_is_closed_after_a_pause() {
+        let peer = PeerId::random();
+        let mut behaviour = behaviour(PeerId::random());
+        let [tcp, quic] = [0, 1].map(ConnectionId::new_unchecked);
+        let _handlers = [(tcp, Path::Tcp), (quic, Path::Quic)]
+            .map(|(id, path)| behaviour.on_connected(peer, id, (true, path)));
+        assert_eq!(behaviour.best_connection(&peer, Traffic::Messages), Some(quic));
+        assert_eq!(behaviour.best_connection(&peer, Traffic::Bulk), Some(tcp));
+        for _ in 0..BULK_LINGER_TICKS {
+            assert_eq!(behaviour.surplus(&peer).count(), 0);
+            behaviour.on_tick();
+        }
+        assert_eq!(Vec::from_iter(behaviour.surplus(&peer)), [tcp]);
     }
 
     #[test]
@@ -385,7 +460,7 @@ mod tests {
                 let mut handlers = Vec::new();
                 for (number, at) in order.into_iter().enumerate() {
                     let id = ConnectionId::new_unchecked(number);
-                    handlers.push(behaviour.on_connected(peer, id, (dialed[at], false)));
+                    handlers.push(behaviour.on_connected(peer, id, (dialed[at], Path::Quic)));
                 }
                 let second = ConnectionId::new_unchecked(1);
                 let closed = behaviour.surplus(&peer).map(|id| order[usize::from(id == second)]);

@@ -43,10 +43,18 @@ const MAX_OPEN: usize = 100;
 /// limited to 4,096 bytes. If this node sent a longer one, peers wouldn't recognize it as a member.
 const MAX_ANNOUNCED: usize = 1500;
 
+/// What a stream carries, which decides its transport.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Traffic {
+    Messages,
+    Bulk,
+}
+
 /// A request to open a stream.
 #[derive(Debug)]
 pub(crate) struct OpenRequest {
     pub(crate) protocol: StreamProtocol,
+    pub(crate) traffic: Traffic,
     pub(crate) reply: oneshot::Sender<Result<OutboundStream, OpenFailure>>,
 }
 

@@ -71,6 +71,16 @@ impl Attacker {
         let _ = self.publish.send(bytes).await;
     }
 
+    /// Returns the next envelope that gossip brings.
+    pub(crate) async fn next_envelope(&mut self) -> Vec<u8> {
+        loop {
+            let heard = within("an envelope", self.heard.recv()).await.unwrap();
+            if let AttackerEvent::Envelope(bytes) = heard {
+                return bytes;
+            }
+        }
+    }
+
     /// Sends the output of `next` until the connection closes. Returns the number sent.
     async fn until_closed(&mut self, mut next: impl FnMut(u64) -> Vec<u8>) -> u64 {
         within("the connection to be closed", async {

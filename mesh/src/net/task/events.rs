@@ -36,7 +36,10 @@ impl Network {
                 tracing::debug!(peer = %peer_id, %connection_id, cause, "connection closed");
                 self.on_closed(peer_id, connection_id);
             }
-            SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
+            SwarmEvent::OutgoingConnectionError { peer_id, connection_id, error } => {
+                if let Some(peer) = peer_id {
+                    self.on_tcp_dial_ended(peer, connection_id);
+                }
                 self.on_dial_failed(peer_id, &error);
             }
             SwarmEvent::NewListenAddr { listener_id, address } => {
@@ -78,6 +81,9 @@ impl Network {
             BehaviourEvent::Streams(streams::Event::OverLimit) => {
                 self.metrics.over_budget.get_or_create(&Reason { reason: "streams" }).inc();
             }
+            BehaviourEvent::Streams(streams::Event::Reached(peer, request)) => {
+                self.open_stream(peer, request);
+            }
             BehaviourEvent::Identify(event) => {
                 self.libp2p_metrics.record(&event);
                 if let identify::Event::Received { peer_id, info, connection_id } = event {
@@ -98,10 +104,7 @@ impl Network {
             BehaviourEvent::Mdns(Discovered(seen)) => self.on_discovered(seen.into_iter()),
             BehaviourEvent::RendezvousClient(event) => self.on_rendezvous(event),
             BehaviourEvent::Relay(event) => self.libp2p_metrics.record(&event),
-            BehaviourEvent::RelayClient(relay::client::Event::ReservationReqAccepted {
-                renewal: false,
-                ..
-            }) => self.on_reserved(),
+            BehaviourEvent::RelayClient(event) => self.on_relay_client(&event),
             BehaviourEvent::Dcutr(event) => {
                 self.libp2p_metrics.record(&event);
                 if let Ok(connection) = event.result {
@@ -186,7 +189,10 @@ impl Network {
             connections: BTreeMap::new(),
             topics: BTreeSet::new(),
             linked: false,
+            is_guest: false,
+            is_stock: false,
             has_link_stream: false,
+            tcp: TcpDial::default(),
             agent: String::new(),
             failed_punches: None,
             upgrade: None,
@@ -202,6 +208,7 @@ impl Network {
             }
         }
         self.dialer.on_connected(peer);
+        self.on_tcp_dial_ended(peer, id);
         self.notify_access(AccessEvent::Connected { peer: key });
     }
 
@@ -212,6 +219,7 @@ impl Network {
             return;
         }
         let Some(state) = self.peers.remove(&peer) else { return };
+        self.swarm.behaviour_mut().gossip.remove_explicit_peer(&peer);
         self.dialer.on_disconnected(peer);
         self.relays.on_disconnected(&peer);
         let key = state.key;
@@ -264,13 +272,25 @@ impl Network {
         }
     }
 
+    fn on_other_mesh(&mut self, peer: PeerId, connection: ConnectionId, info: identify::Info) {
+        if !self.admit_guest(peer) {
+            let theirs = info.protocol_version;
+            tracing::info!(%peer, theirs, "closing connection: the peer belongs to another mesh");
+            let _ = self.swarm.disconnect_peer_id(peer);
+            return;
+        }
+        // A relay may have only guests to learn its public address from.
+        let link = self.peers.get(&peer).and_then(|state| state.connections.get(&connection));
+        if link.is_some_and(|link| link.unsolicited) {
+            self.on_reached_at(info.observed_addr);
+        }
+    }
+
     #[tracing::instrument(level = "debug", skip_all, fields(%peer))]
     fn on_identified(&mut self, peer: PeerId, connection: ConnectionId, info: identify::Info) {
         let theirs = &info.protocol_version;
         if theirs.starts_with("/aether/") && *theirs != identify_protocol(&self.mesh) {
-            tracing::info!(%peer, theirs, "closing connection: the peer belongs to another mesh");
-            let _ = self.swarm.disconnect_peer_id(peer);
-            return;
+            return self.on_other_mesh(peer, connection, info);
         }
         let speaks_link = self
             .config
@@ -298,12 +318,13 @@ impl Network {
         state.linked |= speaks_link;
         let topics: Vec<TopicId> = state.topics.iter().copied().collect();
         self.dial_on_lan(peer, &info.listen_addrs);
+        self.set_stock(peer, !speaks_link);
         // Ignore the loopback addresses of a peer on another machine.
         let is_remote = seen.is_some_and(|reach| reach > Scope::Machine);
-        let useful = info.listen_addrs.into_iter().filter(|address| {
+        let useful = info.listen_addrs.iter().filter(|address| {
             self.is_routable(address) && !(is_remote && discovery::scope(address) == Scope::Machine)
         });
-        let bare = useful.take(16).map(|address| discovery::split_peer(address).0);
+        let bare = useful.take(16).map(|address| discovery::split_peer(address.clone()).0);
         for bare in discovery::one_per_relay(bare) {
             if speaks_link {
                 self.swarm.behaviour_mut().kad.add_address(&peer, bare.clone());
@@ -311,6 +332,7 @@ impl Network {
             }
             self.dialer.add_address(peer, bare);
         }
+        self.on_listen_addresses(peer, &info.listen_addrs);
         if is_unsolicited {
             self.on_reached_at(info.observed_addr);
         }

@@ -243,6 +243,8 @@ impl Network {
         let is_tcp = matches!(PathKind::of(&address), Some(PathKind::Tcp | PathKind::Https));
         let known = self.dialer.addresses(peer).iter();
         let has_quic = known.map(PathKind::of).any(|kind| kind == Some(PathKind::Udp));
+        let uses_quic =
+            self.peers.get(peer).is_some_and(|state| state.connections.values().any(Link::is_quic));
         // Behind NAT, a direct inbound connection can only be a hole punch. DCUtR reports only the
         // hole punches that this node dialed, so inbound ones are inferred here.
         let is_replaced = |state: &Peer| state.connections.values().any(|link| link.relayed);
@@ -259,7 +261,7 @@ impl Network {
             answered: None,
             relay: discovery::relay(through),
             punched: is_inward && was_relayed && !self.is_public(),
-            beat_quic: endpoint.is_dialer() && is_tcp && has_quic,
+            beat_quic: endpoint.is_dialer() && is_tcp && has_quic && !uses_quic,
             dialed: endpoint.is_dialer(),
             relayed: endpoint.is_relayed(),
             since: self.clock.now(),

@@ -59,6 +59,8 @@ impl Network {
         self.close_duplicates(now);
         self.reset_unsubscribed(now);
         self.upgrade_relayed(now);
+        self.expire_tcp_dials(now);
+        self.find_stock_peers(now);
         self.rest_if_crowded(now);
         self.trim(now);
         self.swarm.behaviour_mut().streams.on_tick();

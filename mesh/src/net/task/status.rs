@@ -1,11 +1,12 @@
 //! Status reports of the network driver.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
-use super::{Egress, Network, Reachability};
+use super::{CircuitLimits, Egress, Link, Network, Reachability};
 use crate::{
     access::PeerAccess,
     discovery::{self, Scope, dns::NameServer},
@@ -26,9 +27,11 @@ pub enum Direction {
 pub struct Connection {
     /// The peer's id.
     pub peer: PeerId,
-    /// Number of connections: one, except for a few seconds after a simultaneous dial.
+    /// Number of connections: usually one. A second may be for bulk data, or from a simultaneous
+    /// dial.
     pub connections: usize,
-    /// Remote address of the best connection: direct ones first, then the oldest.
+    /// Remote address of the best connection: direct ones first, then those of the preferred
+    /// transport, then the oldest.
     pub address: Multiaddr,
     /// Direction of the best connection.
     pub direction: Direction,
@@ -101,15 +104,33 @@ fn wrong_clock((peer, ahead): (&PeerId, &i64)) -> WrongClock {
     WrongClock { peer: *peer, ahead_seconds: ahead / 1000 }
 }
 
+/// A question to the network driver.
+#[derive(Debug)]
+pub(crate) enum Query {
+    Status(oneshot::Sender<NetworkStatus>),
+    CircuitLimits(oneshot::Sender<BTreeMap<PeerId, CircuitLimits>>),
+}
+
 impl Network {
-    pub(super) fn status(&self) -> NetworkStatus {
+    pub(super) fn answer(&self, query: Query) {
+        match query {
+            Query::Status(reply) => drop(reply.send(self.status())),
+            Query::CircuitLimits(reply) => {
+                let mut limits = self.circuit_limits.clone();
+                limits.retain(|relay, _| self.peers.contains_key(relay));
+                drop(reply.send(limits));
+            }
+        }
+    }
+
+    fn status(&self) -> NetworkStatus {
         let local = *self.swarm.local_peer_id();
         let with_peer = |address: Multiaddr| match address.iter().last() {
             Some(Protocol::P2p(_)) => address,
             _ => address.with(Protocol::P2p(local)),
         };
         let gossip = &self.swarm.behaviour().gossip;
-        let mut meshes = std::collections::BTreeMap::<PeerId, usize>::new();
+        let mut meshes = BTreeMap::<PeerId, usize>::new();
         for topic in self.topics.keys() {
             for peer in gossip.mesh_peers(topic) {
                 *meshes.entry(*peer).or_default() += 1;
@@ -117,7 +138,9 @@ impl Network {
         }
         let now = self.clock.now();
         let connections = self.peers.iter().filter_map(|(peer, state)| {
-            let link = state.connections.values().min_by_key(|link| (link.relayed, link.since))?;
+            let is_second_choice = |link: &Link| link.is_quic() != self.config.preset.is_internet();
+            let rank = |link: &&Link| (link.relayed, is_second_choice(link), link.since);
+            let link = state.connections.values().min_by_key(rank)?;
             Some(Connection {
                 peer: *peer,
                 connections: state.connections.len(),

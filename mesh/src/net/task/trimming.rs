@@ -15,7 +15,7 @@ const REST: Duration = Duration::from_secs(300);
 
 impl Network {
     /// Frees capacity near the connection limit by dropping peers that are in no gossip mesh and
-    /// have no open stream.
+    /// have no open stream. Guests and stock subscribers stay, since they may know no other node.
     pub(super) fn trim(&mut self, now: Time) {
         if self.peers.len() <= self.config.limits.max_kept_peers() {
             return;
@@ -24,7 +24,9 @@ impl Network {
         let needed: BTreeSet<&PeerId> = behaviour.gossip.all_mesh_peers().collect();
         let idle = self.peers.iter().filter_map(|(peer, state)| {
             let age = state.connections.values().map(|link| now.since(link.since)).max()?;
-            let is_idle = !needed.contains(peer) && !behaviour.streams.has_streams(peer);
+            let is_served = state.is_guest || state.is_stock && !state.topics.is_empty();
+            let is_idle =
+                !is_served && !needed.contains(peer) && !behaviour.streams.has_streams(peer);
             is_idle.then_some((*peer, age))
         });
         for peer in surplus(&self.config.limits, self.peers.len(), idle.collect()) {

@@ -7,6 +7,7 @@
 //! carries no frames here. A stream's writer sends its frame itself, on its own thread. All else,
 //! including what the socket couldn't take at once, is done by one task for each connection.
 
+mod frame_size;
 #[cfg(test)]
 mod tests;
 mod yielding;
@@ -36,8 +37,12 @@ use libp2p::core::{
 use tokio::task::{JoinSet, coop::has_budget_remaining};
 use yamux::{Config, Connection, ConnectionError, Mode};
 
-use self::yielding::Yielding;
+use self::{
+    frame_size::{FrameSize, SMALL_BODY},
+    yielding::Yielding,
+};
 use super::{MAX_STREAMS, security::Socket};
+use crate::common::clock::Clock;
 
 /// The bound on a frame that is sent, with its header: four full records of TLS.
 pub(super) const MAX_FRAME: usize = 64 * 1024;
@@ -181,7 +186,8 @@ impl Multiplexer {
     }
 
     fn stream(&self, inner: yamux::Stream) -> Stream {
-        Stream { inner, state: Arc::downgrade(&self.state) }
+        let state = Arc::downgrade(&self.state);
+        Stream { inner, state, clock: Clock::start(), frame_size: FrameSize::default() }
     }
 }
 
@@ -221,6 +227,8 @@ impl StreamMuxer for Multiplexer {
 pub(super) struct Stream {
     inner: yamux::Stream,
     state: Weak<Mutex<State>>,
+    clock: Clock,
+    frame_size: FrameSize,
 }
 
 impl AsyncRead for Stream {
@@ -233,12 +241,8 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+impl Stream {
+    fn poll_frame(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let shared = self.state.upgrade();
         let Some(mut state) = shared.as_ref().and_then(|state| state.try_lock().ok()) else {
             return Pin::new(&mut self.inner).poll_write(cx, bytes);
@@ -252,6 +256,23 @@ impl AsyncWrite for Stream {
             state.alarm.task.wake();
         }
         written
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if bytes.len() <= SMALL_BODY {
+            return self.poll_frame(cx, bytes);
+        }
+        let now = self.clock.now();
+        let len = bytes.len().min(self.frame_size.max_body(now));
+        let written = ready!(self.poll_frame(cx, &bytes[..len]))?;
+        self.frame_size.on_written(now, written);
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -62,6 +62,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WholeFrames<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         if self.held.is_empty() && bytes.len() <= HEADER {
+            // Frames that piled up in TLS's buffer would delay those of all other streams.
+            ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
             self.held.extend_from_slice(bytes);
             return Poll::Ready(Ok(bytes.len()));
         }

@@ -1,0 +1,131 @@
+//! A TCP connection beside a QUIC one.
+//!
+//! libp2p's QUIC has only CUBIC, which is slow on long links that lose packets. So bulk data takes
+//! TCP where the peer can be dialed, and then doesn't share a connection with votes and small
+//! writes. With the preset `lan`, a node that a seed has led to QUIC dials TCP for all its streams.
+//!
+//! Streams wait for that dial, but not for long. They use QUIC if it fails.
+
+use libp2p::swarm::dial_opts::PeerCondition;
+
+use super::*;
+use crate::streams::{OpenRequest, Traffic};
+
+/// How long streams wait for TCP, less a tick: five round trips of 300 ms.
+const MAX_WAIT: Duration = Duration::from_millis(1500);
+/// The pause after a dial that has failed, as it does behind a firewall.
+const RETRY_INTERVAL: Duration = Duration::from_secs(600);
+const MAX_ADDRESSES: usize = 4;
+/// Maximum streams that wait for one peer. Further ones use QUIC.
+const MAX_WAITING: usize = 64;
+
+/// The attempts to reach one peer by TCP.
+#[derive(Debug, Default)]
+pub(super) struct TcpDial {
+    /// The TCP addresses at which the peer listens, on the hosts that it is connected from.
+    addresses: Vec<Multiaddr>,
+    /// The dial in progress, and the time until which streams wait for it.
+    pending: Option<(ConnectionId, Time)>,
+    waiting: Vec<OpenRequest>,
+    retry_at: Time,
+}
+
+impl Link {
+    pub(super) fn is_quic(&self) -> bool {
+        !self.relayed && discovery::is_quic(&self.address)
+    }
+}
+
+fn is_tcp(address: &Multiaddr) -> bool {
+    matches!(address.iter().last(), Some(Protocol::Tcp(_)))
+}
+
+impl Network {
+    pub(super) fn open_stream(&mut self, peer: PeerId, request: OpenRequest) {
+        let now = self.clock.now();
+        if request.traffic == Traffic::Bulk {
+            self.dial_tcp(peer);
+        }
+        let wants_tcp = request.traffic == Traffic::Bulk || !self.config.preset.is_internet();
+        let is_awaited = |dial: &&mut TcpDial| {
+            wants_tcp
+                && dial.pending.is_some_and(|(_, until)| now < until)
+                && dial.waiting.len() < MAX_WAITING
+        };
+        match self.peers.get_mut(&peer).map(|state| &mut state.tcp).filter(is_awaited) {
+            Some(dial) => dial.waiting.push(request),
+            None => {
+                let addresses = self.dialer.addresses(&peer).to_vec();
+                self.swarm.behaviour_mut().streams.open(peer, addresses, request);
+            }
+        }
+    }
+
+    /// Notes where a peer says that it listens.
+    pub(super) fn on_listen_addresses(&mut self, peer: PeerId, listens: &[Multiaddr]) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        let links = state.connections.values().filter(|link| link.is_quic() && !link.punched);
+        let hosts: Vec<_> = links.clone().filter_map(|link| discovery::ip(&link.address)).collect();
+        let is_there = |address: &&Multiaddr| {
+            is_tcp(address) && discovery::ip(address).is_some_and(|ip| hosts.contains(&ip))
+        };
+        state.tcp.addresses =
+            listens.iter().filter(is_there).take(MAX_ADDRESSES).cloned().collect();
+        let has_dialed = links.clone().any(|link| link.dialed);
+        if self.config.preset == Preset::Lan && state.linked && has_dialed {
+            self.dial_tcp(peer);
+        }
+    }
+
+    /// Dials a peer's TCP addresses, if all its direct connections are by QUIC.
+    fn dial_tcp(&mut self, peer: PeerId) {
+        let now = self.clock.now();
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        let mut direct = state.connections.values().filter(|link| !link.relayed).peekable();
+        let lacks_tcp = direct.peek().is_some() && direct.all(Link::is_quic);
+        let dial = &mut state.tcp;
+        let is_resting = now < dial.retry_at.max(self.crowded_until);
+        if !lacks_tcp || is_resting || self.config.preset == Preset::Local {
+            return;
+        }
+        let known = self.dialer.addresses(&peer).iter().filter(|address| is_tcp(address));
+        let addresses: Vec<_> = dial.addresses.iter().chain(known).cloned().collect();
+        if addresses.is_empty() {
+            return;
+        }
+        // If both nodes dialed from their listening ports, they would get one broken connection.
+        let options = DialOpts::peer_id(peer).condition(PeerCondition::Always);
+        let options = options.addresses(addresses).allocate_new_port().build();
+        let connection = options.connection_id();
+        dial.retry_at = now + RETRY_INTERVAL;
+        match self.swarm.dial(options) {
+            Ok(()) => dial.pending = Some((connection, now + MAX_WAIT)),
+            Err(error) => tracing::debug!(%peer, %error, "failed to dial a peer by TCP"),
+        }
+    }
+
+    /// Opens the streams that have waited for a connection, which is now established or has failed.
+    pub(super) fn on_tcp_dial_ended(&mut self, peer: PeerId, connection: ConnectionId) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        if state.tcp.pending.take_if(|(pending, _)| *pending == connection).is_none() {
+            return;
+        }
+        if state.connections.contains_key(&connection) {
+            state.tcp.retry_at = self.clock.now() + SETTLE;
+        }
+        for request in state.tcp.waiting.drain(..) {
+            self.swarm.behaviour_mut().streams.open(peer, Vec::new(), request);
+        }
+    }
+
+    /// Opens the streams that have waited long enough.
+    pub(super) fn expire_tcp_dials(&mut self, now: Time) {
+        for (peer, state) in &mut self.peers {
+            if state.tcp.pending.is_some_and(|(_, until)| now >= until) {
+                for request in state.tcp.waiting.drain(..) {
+                    self.swarm.behaviour_mut().streams.open(*peer, Vec::new(), request);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The options of the mesh's TCP sockets. Only Linux has them.
+
+use libp2p::tcp::tokio::TcpStream;
+
+/// Returns the name of the congestion control that a node's TCP connections to other hosts get, or
+/// `None` on a system other than Linux.
+///
+/// CUBIC and Reno take each lost packet for congestion, which makes long links slow. So where one
+/// of them is the system's default, a node asks for `bbr`. The kernel may refuse that.
+pub fn tcp_congestion_control() -> Option<String> {
+    #[cfg(target_os = "linux")]
+    return socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None)
+        .and_then(|socket| linux::prefer_bbr(&socket))
+        .ok();
+    #[cfg(not(target_os = "linux"))]
+    None
+}
+
+/// Sets the options of a new connection. It works without them too.
+pub(super) fn apply(stream: TcpStream) -> TcpStream {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = linux::apply(&stream) {
+        tracing::debug!(%error, "failed to set a TCP connection's options");
+    }
+    stream
+}
+
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::{io, time::Duration};
+
+    use socket2::{SockRef, Socket};
+
+    /// A connection is closed if its bytes stay unacknowledged for as long as QUIC would wait.
+    /// Retransmissions back off, so after an outage a new connection works sooner than the old.
+    const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
+
+    /// The unsent bytes at which a socket takes no more. Streams take turns in the multiplexer, but
+    /// what a socket holds is sent in order, and by default that can be megabytes.
+    const MAX_UNSENT: u32 = 16 * 1024;
+
+    pub(super) fn apply(stream: &super::TcpStream) -> io::Result<()> {
+        let socket = SockRef::from(&stream.0);
+        socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+        if !stream.0.peer_addr()?.ip().is_loopback() {
+            socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
+            prefer_bbr(&socket)?;
+        }
+        Ok(())
+    }
+
+    /// Asks for BBR, unless the operator has chosen something special. Returns what is in use.
+    pub(super) fn prefer_bbr(socket: &Socket) -> io::Result<String> {
+        let padded = socket.tcp_congestion()?;
+        let name = padded.split(|byte| *byte == 0).next().unwrap_or_default();
+        if matches!(name, b"cubic" | b"reno") && socket.set_tcp_congestion(b"bbr").is_ok() {
+            return Ok("bbr".to_owned());
+        }
+        Ok(String::from_utf8_lossy(name).into_owned())
+    }
+
+    #[cfg(test)]
+    mod tests {
+        use socket2::{Domain, Type};
+
+        use super::*;
+
+        #[test]
+        fn reno_is_replaced_if_the_kernel_allows_bbr() {
+            let new = || Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            let expected = if new().set_tcp_congestion(b"bbr").is_ok() { "bbr" } else { "reno" };
+            let socket = new();
+            socket.set_tcp_congestion(b"reno").unwrap();
+            assert_eq!(prefer_bbr(&socket).unwrap(), expected);
+            assert!(socket.tcp_congestion().unwrap().starts_with(expected.as_bytes()));
+        }
+    }
+}
