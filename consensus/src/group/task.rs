@@ -290,8 +290,7 @@ impl<S: StateMachine> Driver<S> {
                 self.pool.start_session(random_nonce());
             }
             self.withdraw_stale_commands();
-            let overdue = self.pool.resend_frames(RESEND_AFTER);
-            self.send_commands(To::Validators, overdue);
+            self.resend_overdue_commands();
             self.verify_pending();
             self.request_views_while_abstaining();
             // Checking once per tick is enough: under load, blocks are produced anyway.

@@ -93,7 +93,7 @@ pub(super) struct Executor {
     pub(super) comparison: Comparison,
     /// The voters, as the state machine sees them.
     validators: Option<Validators>,
-    sessions: Sessions,
+    pub(super) sessions: Sessions,
     /// The changes that may not be in the store yet, oldest first.
     pub(super) layers: VecDeque<Arc<Layer>>,
     /// The number of `layers` that are in the commit in flight.
@@ -194,7 +194,7 @@ impl Executor {
                     Ok(()) => {
                         hash = Some(self.apply_batch(storage, (id, time), &batch, proposals)?)
                     }
-                    Err(Skipped::Expired) => proposals.requeue(&batch),
+                    Err(Skipped::Expired) => proposals.on_expired(&batch.id, time),
                     Err(_) => {}
                 }
             }

@@ -9,7 +9,10 @@ use aether_mesh::{
     Closed, Node, memory,
     traces::{Span, SpanKind},
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout_at,
+};
 
 use super::{
     concerns::Concern,
@@ -309,6 +312,24 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     /// # Errors
     /// The command was not accepted, or its outcome is unknown.
     pub async fn submit(&self, command: &S::Command) -> Result<Applied<S::Reply>, SubmitError> {
+        self.enqueue(command).await?.await
+    }
+
+    /// Like [`submit`](Self::submit), but returns once the command has its place in this member's
+    /// queue, with a future of the result. So a caller can have several commands in flight.
+    ///
+    /// **Consistency.** Commands that succeed take effect in the order of this member's queue, even
+    /// if the leader changes. One that fails with an unknown outcome may take effect at any place.
+    ///
+    /// # Errors
+    /// The command was not accepted.
+    pub async fn enqueue<'a>(
+        &'a self,
+        command: &S::Command,
+    ) -> Result<
+        impl Future<Output = Result<Applied<S::Reply>, SubmitError>> + use<'a, S>,
+        SubmitError,
+    > {
         let checked = self.query_local(|machine, view| machine.check(command, view))?;
         checked.map_err(|reason| SubmitError::Refused { reason })?;
         let mut bytes = Vec::new();
@@ -323,11 +344,20 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         }
         let mut span = Span::child(SpanKind::Client, "raft submit");
         span.set("aether.group", self.name());
-        let applied = self.call(|reply| GroupRequest::Submit(bytes, reply)).await;
-        let applied = span.finish(applied.flatten())?;
-        let Applied { height, block, index, place, reply } = applied;
-        let reply = *reply.downcast().expect("the reply type matches the handle's state machine");
-        Ok(Applied { height, block, index, place, reply })
+        let (reply, answer) = oneshot::channel();
+        let deadline = tokio::time::sleep(self.timeout).deadline();
+        let sent = timeout_at(deadline, self.send(GroupRequest::Submit(bytes, reply))).await;
+        sent.unwrap_or(Err(SubmitError::Expired)).inspect_err(|error| span.fail(error))?;
+        Ok(async move {
+            let applied = span.finish(match timeout_at(deadline, answer).await {
+                Ok(answer) => answer.unwrap_or_else(|_| Err(self.stop_reason())),
+                Err(_) => Err(SubmitError::Expired),
+            })?;
+            let Applied { height, block, index, place, reply } = applied;
+            let reply =
+                *reply.downcast().expect("the reply type matches the handle's state machine");
+            Ok(Applied { height, block, index, place, reply })
+        })
     }
 
     /// Queries a [linearizable snapshot](Self::snapshot) on the caller's thread.

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use aether_core::{Protocol as _, PublicKey, Time, wire::Reader};
+use aether_core::{Protocol as _, PublicKey, Time};
 use aether_mesh::{Clock, Incoming, Node};
 use aether_store::{Batch, CommitError, Durability};
 use futures::future::{BoxFuture, OptionFuture};
@@ -40,10 +40,10 @@ use super::{
     error::OpenError,
     inquiry,
     journal::Journal,
-    links::{self, Envelope, Event, Greeting, Links},
+    links::{self, Envelope, Event, Frame, Greeting, Links},
     metrics::Families,
     proposals::Reply,
-    proto::{Input, Mark, ReplicaId, twins::Twins},
+    proto::{Input, ReplicaId, twins::Twins},
     reads::Waiter,
     replica::{Io, Replica, ReplicaRun},
     report::Report,
@@ -340,14 +340,18 @@ impl Host {
             }
             Event::Frame { peer, greeting, bytes, .. } => {
                 self.io.links.on_greeting(&peer, greeting.nonce, false);
-                self.on_frame(peer, &greeting, Reader::new(&bytes));
+                self.on_frame(peer, &greeting, Frame::decode(&bytes));
             }
         }
     }
 
-    fn on_frame(&mut self, peer: PublicKey, greeting: &Greeting, mut reader: Reader<'_>) {
-        let (now, mut mark) = (self.clock.now(), Mark::read(&mut reader).ok());
-        while let Ok(Envelope { group, from, to, message }) = Envelope::read(&mut reader) {
+    fn on_frame(&mut self, peer: PublicKey, greeting: &Greeting, frame: Frame) {
+        let Frame { mut mark, envelopes, sent } = frame;
+        let now = self.clock.now();
+        if let Some(sent) = sent {
+            self.io.links.on_frame(now, &peer, sent);
+        }
+        for Envelope { group, from, to, message } in envelopes {
             let Some(slot) = self.slots.get(&group).copied() else { continue };
             // Trust and store a peer's mark only if the peer knows a group's secret.
             if let Some(mark) = mark.take() {
@@ -359,7 +363,7 @@ impl Host {
             let Some(replica) = self.replicas.get_mut(&slot) else { continue };
             if to == 0 || to == replica.raft.id().incarnation {
                 let from = ReplicaId { node: peer, incarnation: from };
-                replica.raft.handle(now, Input::Message { from, message });
+                replica.on_message(now, from, sent, message);
                 self.dirty.insert(slot);
             }
         }
@@ -395,16 +399,16 @@ impl Host {
         if is_mark_due {
             self.next_mark = now + MARK_INTERVAL;
         }
+        self.io.links.on_tick(now);
         for (slot, replica) in &mut self.replicas {
             if is_mark_due {
                 replica.show_mark(&mut self.io.links);
             }
-            if !replica.is_resting(now) {
+            if replica.hear_late_members(now, &self.io.links) || !replica.is_resting(now) {
                 replica.on_tick(now, &mut self.io.links);
                 self.dirty.insert(*slot);
             }
         }
-        self.io.links.prune(now);
         self.inquire(now);
         self.is_write_due = true;
         self.update_refusal();

@@ -4,7 +4,8 @@
 //! it has seen from the other end, if any. After that, only the node that opened the stream sends.
 //! Each frame has the sender's [`Mark`] and a series of envelopes. An envelope has the group's
 //! secret (16), the incarnations of sender and recipient (8 each; 0 is any recipient), and a
-//! [`Message`].
+//! [`Message`]. The frame ends with the sender's monotonic time in microseconds (8). Earlier
+//! releases neither send nor read that.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +21,7 @@ use aether_core::{
     wire::{Reader, WireError, Writer},
 };
 use aether_mesh::{
-    FrameReader, Node, Stream,
+    ByteCount, FrameReader, Node, Stream,
     identity::{peer_id, public_key},
 };
 use tokio::{
@@ -30,7 +31,7 @@ use tokio::{
 use tokio_util::bytes::Bytes;
 
 use super::{
-    proto::{Mark, Message},
+    proto::{Mark, Message, lateness::Inflow},
     storage::encode,
     ticket::Secret,
 };
@@ -64,6 +65,32 @@ impl Envelope {
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         let (group, from, to) = (Secret(reader.array()?), reader.u64()?, reader.u64()?);
         Ok(Self { group, from, to, message: Message::read(reader)? })
+    }
+}
+
+/// A frame after the greeting.
+#[derive(Debug)]
+pub(super) struct Frame {
+    pub(super) mark: Option<Mark>,
+    pub(super) envelopes: Vec<Envelope>,
+    /// The sender's time, unless it runs an earlier release.
+    pub(super) sent: Option<Time>,
+}
+
+impl Frame {
+    /// Decodes as much of a frame as is valid.
+    pub(super) fn decode(bytes: &[u8]) -> Self {
+        let mut reader = Reader::new(bytes);
+        let mark = Mark::read(&mut reader).ok();
+        let mut envelopes = Vec::new();
+        loop {
+            let rest = reader.clone().rest();
+            let Ok(envelope) = Envelope::read(&mut reader) else {
+                let sent = rest.try_into().ok().map(u64::from_be_bytes).map(Time::from_micros);
+                return Self { mark, envelopes, sent };
+            };
+            envelopes.push(envelope);
+        }
     }
 }
 
@@ -118,13 +145,21 @@ impl Drop for Outbound {
     }
 }
 
+/// The host's end of an incoming link.
+#[derive(Debug)]
+struct Inbound {
+    task: AbortHandle,
+    received: ByteCount,
+    inflow: Inflow,
+}
+
 /// The host's links.
 #[derive(Debug)]
 pub(super) struct Links {
     node: Node,
     events: mpsc::Sender<Event>,
     tasks: JoinSet<Option<()>>,
-    inbound: BTreeMap<PublicKey, AbortHandle>,
+    inbound: BTreeMap<PublicKey, Inbound>,
     outbound: BTreeMap<PublicKey, Outbound>,
     /// The envelopes of this round, for each peer.
     pending: BTreeMap<PublicKey, Vec<Vec<u8>>>,
@@ -163,6 +198,7 @@ impl Links {
                 while let Some(envelope) = envelopes.next_if(|_| frame.len() < FULL_FRAME) {
                     frame.extend_from_slice(&envelope);
                 }
+                frame.extend_from_slice(&now.as_micros().to_be_bytes());
                 let len = frame.len();
                 let has_room = link.unsent.fetch_add(len, Relaxed) <= MAX_UNSENT.1;
                 if !has_room || link.frames.try_send(frame.into()).is_err() {
@@ -206,8 +242,9 @@ impl Links {
         let Some(peer) = public_key(&stream.peer()) else { return };
         let (own, events) = (greet(&peer), self.events.clone());
         let node = self.node.clone();
+        let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
+        let received = reader.received();
         let task = self.tasks.spawn(async move {
-            let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
             writer.send(own.encode()).await.ok()?;
             let greeting = Greeting::receive(&mut reader).await?;
             let capacity = Arc::new(Semaphore::new(2 * MAX_FRAME));
@@ -227,9 +264,22 @@ impl Links {
                 events.send(Event::Frame { peer, greeting, bytes, _permit }).await.ok()?;
             }
         });
-        if let Some(earlier) = self.inbound.insert(peer, task) {
-            earlier.abort();
+        let link = Inbound { task, received, inflow: Inflow::default() };
+        if let Some(earlier) = self.inbound.insert(peer, link) {
+            earlier.task.abort();
         }
+    }
+
+    /// Notes the arrival of a frame that was `sent` at a time of the peer's.
+    pub(super) fn on_frame(&mut self, now: Time, peer: &PublicKey, sent: Time) {
+        if let Some(link) = self.inbound.get_mut(peer) {
+            link.inflow.on_frame(now, sent);
+        }
+    }
+
+    /// Returns what has arrived from a peer, as of the last tick.
+    pub(super) fn inflow(&self, peer: &PublicKey) -> Option<&Inflow> {
+        self.inbound.get(peer).map(|link| &link.inflow)
     }
 
     /// Records the nonce of a peer's current run. If the peer has restarted, the old link is dead,
@@ -250,10 +300,11 @@ impl Links {
         self.pending.clear();
     }
 
-    /// Forgets the links that have ended, and closes idle ones.
-    pub(super) fn prune(&mut self, now: Time) {
+    /// Forgets the links that have ended, closes idle ones, and notes on which bytes have arrived.
+    pub(super) fn on_tick(&mut self, now: Time) {
         while self.tasks.try_join_next().is_some() {}
-        self.inbound.retain(|_, task| !task.is_finished());
+        self.inbound.retain(|_, link| !link.task.is_finished());
+        self.inbound.values_mut().for_each(|link| link.inflow.on_count(now, link.received.get()));
         self.outbound.retain(|_, link| now < link.used + IDLE);
     }
 }

@@ -1,25 +1,26 @@
 //! Local commands, from their submission until they are applied.
 //!
-//! Queued commands are proposed together as one [`CommandBatch`]. The batch is proposed again after
-//! a change of leader or a timeout, and its sequence number ensures that it is applied once.
+//! Queued commands are proposed together as one [`CommandBatch`], with a sequence number. Rules:
+//!
+//! 1. **Once and in order.** A leader appends a batch only in its [`Turn`]. A leader of an earlier
+//!    release doesn't check that, and gets one batch at a time.
+//! 2. **Slow is not lost.** A batch is proposed again only to a new leader, or once it is known to
+//!    be lost. Links deliver in order, so a read is answered after the leader has got the batch,
+//!    and a second read after the leader has sent it back. If the log still lacks it then, a link
+//!    has broken or the leader has refused it. Later batches were out of turn, and are lost too.
+//! 3. **No gaps.** All batches in flight are of one session, and they are given up only together.
 
-use std::{
-    any::Any,
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+mod batch;
+#[cfg(test)]
+mod tests;
 
-use aether_core::{
-    PublicKey, Time, copy,
-    wire::{Reader, WireError, Writer},
-};
-use tokio::sync::oneshot;
+use std::{any::Any, collections::VecDeque, mem, sync::Arc, time::Duration};
 
-use super::{
-    pipeline::Pipeline,
-    proto::{read_bytes, write_bytes},
-};
+use aether_core::{PublicKey, Time};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+pub(super) use self::batch::{BatchHead, CommandBatch, Turn};
+use super::{pipeline::Pipeline, reads::Waiter};
 use crate::{
     env::random_nonce,
     error::SubmitError,
@@ -30,73 +31,53 @@ use crate::{
 /// The number of batches that may always be in flight.
 const BURST: usize = 2;
 /// The size at which a batch is full. More than [`BURST`] batches are in flight only while all of
-/// them are smaller together, because unanswered batches are sent again, also over a slow link.
+/// them are smaller together, so that little waits in the queues of a slow link.
 const FULL_BATCH: usize = 512 << 10;
-/// The initial and maximum delay before an unanswered batch is proposed again. The delay doubles
-/// each time.
-const RESEND: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(5));
+/// The time after which the leader is asked about a batch that isn't in the log. It doubles with
+/// each loss in a row, up to the maximum.
+const MIN_PATIENCE: Duration = Duration::from_millis(200);
+const MAX_PATIENCE: Duration = Duration::from_secs(3);
+/// The log time for which a batch is valid, and the most between two batches of a session. Together
+/// they are the time after which the group forgets a session, so no valid batch follows a forgotten
+/// one.
+const LIFETIME: u64 = LASTING / 2;
 
 /// A reply of any state machine.
 pub(super) type AnyReply = Box<dyn Any + Send>;
 /// The reply channel of a command.
 pub(super) type Reply = oneshot::Sender<Result<Applied<AnyReply>, SubmitError>>;
 
-/// The data of a log entry: a version (1), the submitter (32), the id (16 + 8), the expiry (8), and
-/// the commands, each prefixed with its length.
-#[derive(Debug)]
-pub(super) struct CommandBatch<'a> {
-    pub(super) submitter: PublicKey,
-    pub(super) id: CommandBatchId,
-    pub(super) expires: u64,
-    pub(super) commands: Vec<&'a [u8]>,
-}
-
-impl<'a> CommandBatch<'a> {
-    const VERSION: u8 = 1;
-
-    fn encode(&self) -> Arc<[u8]> {
-        let len: usize = self.commands.iter().map(|command| command.len() + 4).sum();
-        let mut writer = Writer::with_capacity(65 + len);
-        writer.u8(Self::VERSION).array(self.submitter.as_bytes());
-        writer.array(&self.id.session).u64(self.id.number).u64(self.expires);
-        self.commands.iter().for_each(|command| write_bytes(&mut writer, command));
-        copy::shared(&writer.finish())
-    }
-
-    pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
-        let mut reader = Reader::new(bytes);
-        let version = reader.u8()?;
-        if version != Self::VERSION {
-            return Err(WireError::TooLong { len: version.into(), max: Self::VERSION.into() });
-        }
-        let submitter = PublicKey::from_bytes(reader.array()?);
-        let id = CommandBatchId { session: reader.array()?, number: reader.u64()? };
-        let (expires, mut commands) = (reader.u64()?, Vec::new());
-        while reader.clone().end().is_err() {
-            commands.push(read_bytes(&mut reader)?);
-        }
-        Ok(Self { submitter, id, expires, commands })
-    }
-}
-
 #[derive(Debug)]
 struct Inflight {
+    id: CommandBatchId,
     data: Arc<[u8]>,
     replies: Vec<Reply>,
-    resend_at: Time,
-    backoff: Duration,
+    sent_at: Time,
+}
+
+/// A read that follows a batch to the leader.
+#[derive(Debug)]
+struct Probe {
+    batch: CommandBatchId,
+    is_second: bool,
+    answer: oneshot::Receiver<()>,
 }
 
 #[derive(Debug)]
 pub(super) struct Proposals {
     me: PublicKey,
-    /// The id of the last batch, and the time of the last applied entry when that batch was
-    /// created.
-    last: (CommandBatchId, u64),
+    last_id: CommandBatchId,
+    /// The time of the last applied entry when the last batch was created.
+    last_time: u64,
     queue: VecDeque<(Vec<u8>, Reply)>,
     queued_bytes: usize,
-    inflight: BTreeMap<CommandBatchId, Inflight>,
+    inflight: VecDeque<Inflight>,
+    /// The number of batches in flight that were sent to the current leader, and aren't lost.
+    sent: usize,
+    leader_keeps_order: bool,
     pipeline: Pipeline,
+    patience: Duration,
+    probe: Option<Probe>,
 }
 
 fn new_session() -> CommandBatchId {
@@ -107,11 +88,16 @@ impl Proposals {
     pub(super) fn new(me: PublicKey) -> Self {
         Self {
             me,
-            last: (new_session(), 0),
+            last_id: new_session(),
+            last_time: 0,
             queue: VecDeque::new(),
             queued_bytes: 0,
-            inflight: BTreeMap::new(),
+            inflight: VecDeque::new(),
+            sent: 0,
+            leader_keeps_order: false,
             pipeline: Pipeline::new(BURST),
+            patience: MIN_PATIENCE,
+            probe: None,
         }
     }
 
@@ -131,20 +117,54 @@ impl Proposals {
         self.queue.push_back((command, reply));
     }
 
-    /// Returns the time at which a batch is due for the queued commands.
-    pub(super) fn next_at(&self) -> Option<Time> {
-        let bytes = || self.inflight.values().map(|batch| batch.data.len()).sum::<usize>();
-        if self.queue.is_empty() || (self.inflight.len() >= BURST && bytes() >= FULL_BATCH) {
-            return None;
-        }
-        self.pipeline.next_at(self.inflight.len())
+    /// Has all batches in flight proposed again.
+    pub(super) fn on_new_leader(&mut self, keeps_order: bool) {
+        self.leader_keeps_order = keeps_order;
+        self.sent = 0;
+        self.patience = MIN_PATIENCE;
+        self.probe = None;
     }
 
-    /// Returns a new batch to propose. The expiry is based on `time`, the time of the last applied
-    /// entry, so it does not depend on this node's clock.
+    /// Whether the next batch needs a new session. The group drops an idle session, and would then
+    /// expect its sequence numbers to restart.
+    const fn is_session_old(&self, time: u64) -> bool {
+        time.saturating_sub(self.last_time) > LIFETIME
+    }
+
+    /// Returns when the next batch is due. `time` is that of the last applied entry.
+    pub(super) fn next_at(&self, time: u64) -> Option<Time> {
+        if self.sent > 0 && !self.leader_keeps_order {
+            return None;
+        }
+        if self.sent < self.inflight.len() {
+            return Some(Time::ZERO);
+        }
+        let bytes = || self.inflight.iter().map(|batch| batch.data.len()).sum::<usize>();
+        let must_wait = self.queue.is_empty()
+            || (self.sent >= BURST && bytes() >= FULL_BATCH)
+            || (self.sent > 0 && self.is_session_old(time));
+        self.pipeline.next_at(self.sent).filter(|_| !must_wait)
+    }
+
+    /// Returns the next batch to propose, if one is due.
     pub(super) fn next_batch(&mut self, now: Time, time: u64) -> Option<Arc<[u8]>> {
-        self.next_at().filter(|at| *at <= now)?;
-        let (mut commands, mut replies, mut len) = (Vec::new(), Vec::new(), 0);
+        self.next_at(time).filter(|at| *at <= now)?;
+        if self.sent == self.inflight.len() {
+            self.seal_batch(now, time);
+        }
+        let batch = self.inflight.get_mut(self.sent)?;
+        batch.sent_at = now;
+        self.sent += 1;
+        self.pipeline.on_sent(now);
+        Some(batch.data.clone())
+    }
+
+    /// Makes a batch of queued commands. Its expiry is based on the log's `time`, so it does not
+    /// depend on this node's clock.
+    fn seal_batch(&mut self, now: Time, time: u64) {
+        let mut commands = Vec::new();
+        let mut replies = Vec::new();
+        let mut len = 0;
         while len < FULL_BATCH
             && let Some((command, reply)) = self.queue.pop_front()
         {
@@ -156,48 +176,82 @@ impl Proposals {
             }
         }
         if commands.is_empty() {
-            return None;
+            return;
         }
-        // Start a new session after a long pause: the group drops an idle session, and would then
-        // expect its sequence numbers to restart.
-        let is_idle = time.saturating_sub(self.last.1) > LASTING / 2;
-        let previous = if is_idle { new_session() } else { self.last.0 };
-        let id = CommandBatchId { number: previous.number + 1, ..previous };
-        self.last = (id, time);
-        let (expires, commands) =
-            (time.saturating_add(LASTING), commands.iter().map(Vec::as_slice));
-        let batch = CommandBatch { submitter: self.me, id, expires, commands: commands.collect() };
-        let (data, backoff) = (batch.encode(), RESEND.0);
-        let inflight = Inflight { data: data.clone(), replies, resend_at: now + backoff, backoff };
-        self.inflight.insert(id, inflight);
-        self.pipeline.on_sent(now);
-        Some(data)
+        if self.is_session_old(time) {
+            self.last_id = new_session();
+        }
+        self.last_id.number += 1;
+        self.last_time = time;
+        let batch = CommandBatch {
+            submitter: self.me,
+            id: self.last_id,
+            expires: time.saturating_add(LIFETIME),
+            commands: commands.iter().map(Vec::as_slice).collect(),
+        };
+        self.inflight.push_back(Inflight {
+            id: batch.id,
+            data: batch.encode(),
+            replies,
+            sent_at: now,
+        });
     }
 
-    /// Returns the batches to propose again: all of them if the leader has changed, otherwise the
-    /// overdue ones.
-    pub(super) fn resend(&mut self, now: Time, is_new_leader: bool) -> Vec<Arc<[u8]>> {
-        let due = self.inflight.values_mut().filter(|it| is_new_leader || it.resend_at <= now);
-        let resend = |batch: &mut Inflight| {
-            batch.backoff = if is_new_leader { RESEND.0 } else { RESEND.1.min(2 * batch.backoff) };
-            batch.resend_at = now + batch.backoff;
-            batch.data.clone()
-        };
-        due.map(resend).collect()
+    /// Applies rule 2, given the log's unapplied batches. Returns a read that the caller must make.
+    pub(super) fn look_for_loss(
+        &mut self,
+        now: Time,
+        unapplied: impl Iterator<Item = CommandBatchId>,
+    ) -> Option<Waiter> {
+        let is_overdue = |batch: &&Inflight| now >= batch.sent_at + self.patience;
+        self.inflight.front().filter(is_overdue)?;
+        let logged: Vec<_> = unapplied.filter(|id| id.session == self.last_id.session).collect();
+        let place = self.inflight.range(..self.sent).position(|one| !logged.contains(&one.id))?;
+        let batch = self.inflight.get(place).filter(is_overdue)?.id;
+        let mut is_second = false;
+        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.batch == batch) {
+            if probe.answer.try_recv() == Err(TryRecvError::Empty) {
+                return None;
+            }
+            if probe.is_second {
+                self.sent = place;
+                self.patience = MAX_PATIENCE.min(2 * self.patience);
+                self.probe = None;
+                return None;
+            }
+            is_second = true;
+        }
+        let (read, answer) = oneshot::channel();
+        self.probe = Some(Probe { batch, is_second, answer });
+        Some(read)
     }
 
     /// Returns the reply channels of a batch that is being applied, if this node proposed it.
     pub(super) fn finish(&mut self, id: &CommandBatchId) -> Vec<Reply> {
-        self.inflight.remove(id).map(|batch| batch.replies).unwrap_or_default()
+        let Some(place) = self.inflight.iter().position(|batch| batch.id == *id) else {
+            return Vec::new();
+        };
+        self.sent -= usize::from(place < self.sent);
+        self.patience = MIN_PATIENCE;
+        self.inflight.remove(place).map(|batch| batch.replies).unwrap_or_default()
     }
 
-    /// Requeues the commands of an expired batch, if this node proposed it. No duplicate of the
-    /// batch can be applied later, since log time never decreases.
-    pub(super) fn requeue(&mut self, batch: &CommandBatch<'_>) {
-        for (command, reply) in batch.commands.iter().zip(self.finish(&batch.id)).rev() {
-            self.queued_bytes += command.len();
-            self.queue.push_front((command.to_vec(), reply));
-            self.last.0 = new_session();
+    /// Requeues the commands in flight, if a batch of theirs has expired by the log's `time`. No
+    /// copy of an expired batch can be applied later, since log time never decreases.
+    pub(super) fn on_expired(&mut self, id: &CommandBatchId, time: u64) {
+        if self.inflight.iter().all(|batch| batch.id != *id) {
+            return;
+        }
+        if self.last_time.saturating_add(LIFETIME) >= time {
+            // A later batch is still valid, and would overtake the requeued commands.
+            return self.abandon();
+        }
+        for Inflight { data, replies, .. } in self.end_session().into_iter().rev() {
+            let batch = CommandBatch::decode(&data).expect("the batch was encoded here");
+            for (command, reply) in batch.commands.iter().zip(replies).rev() {
+                self.queued_bytes += command.len();
+                self.queue.push_front((command.to_vec(), reply));
+            }
         }
     }
 
@@ -205,52 +259,26 @@ impl Proposals {
     pub(super) fn prune(&mut self) {
         self.queue.retain(|(_, reply)| !reply.is_closed());
         self.queued_bytes = self.queue.iter().map(|(command, _)| command.len()).sum();
-        let before = self.inflight.len();
-        self.inflight.retain(|_, batch| !batch.replies.iter().all(Reply::is_closed));
-        if self.inflight.len() < before {
-            // Start a new session: the abandoned batch leaves a gap in the sequence numbers that
-            // would soon block this session.
-            self.last.0 = new_session();
+        if self.inflight.iter().flat_map(|batch| &batch.replies).all(Reply::is_closed) {
+            self.abandon();
         }
     }
 
-    /// Abandons the batches in flight, after a snapshot has replaced the log entries that may have
-    /// contained them.
+    /// Abandons the batches in flight, as after a snapshot has replaced the log entries that may
+    /// have contained them.
     pub(super) fn abandon(&mut self) {
-        for reply in std::mem::take(&mut self.inflight).into_values().flat_map(|it| it.replies) {
+        for reply in self.end_session().into_iter().flat_map(|batch| batch.replies) {
             let _ = reply.send(Err(SubmitError::Expired));
-            self.last.0 = new_session();
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Submits a command each millisecond for a second, and answers none. Returns the times at
-    /// which batches left.
-    fn departures(command_len: usize) -> Vec<u64> {
-        let mut proposals = Proposals::new(PublicKey::from_bytes([1; 32]));
-        let mut callers = Vec::new();
-        let leaves = |millis: &u64| {
-            let (reply, caller) = oneshot::channel();
-            callers.push(caller);
-            proposals.submit(vec![0; command_len], reply, 4 * FULL_BATCH);
-            proposals.next_batch(Time::ZERO + Duration::from_millis(*millis), 0).is_some()
-        };
-        (0..1000).filter(leaves).collect()
-    }
-
-    #[test]
-    fn commands_do_not_wait_for_a_long_round_trip_and_stay_bounded() {
-        let times = departures(100);
-        assert_eq!(times[..5], [0, 1, 5, 9, 13]);
-        assert_eq!(times.len(), 128);
-    }
-
-    #[test]
-    fn large_batches_wait_for_an_answer() {
-        assert_eq!(departures(FULL_BATCH / 2), [0, 1]);
+    /// Takes the batches in flight. They leave a gap in the numbers, so a new session begins.
+    fn end_session(&mut self) -> VecDeque<Inflight> {
+        if !self.inflight.is_empty() {
+            self.last_id = new_session();
+        }
+        self.sent = 0;
+        self.probe = None;
+        mem::take(&mut self.inflight)
     }
 }

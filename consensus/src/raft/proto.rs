@@ -36,6 +36,8 @@ pub(super) mod clocks;
 mod comparison;
 mod config;
 pub(super) mod halt;
+#[cfg(feature = "net")]
+pub(super) mod lateness;
 mod lineage;
 mod log;
 mod membership;

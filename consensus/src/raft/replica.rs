@@ -3,6 +3,7 @@
 mod comparing;
 mod inquiries;
 mod logging;
+mod requests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,6 +30,7 @@ use super::{
     proto::{
         Body, Input, Message, Output, Raft, ReplicaId, Role, Write,
         clocks::{Clocks, Reading},
+        lateness::LastMessage,
     },
     published::{Published, Status},
     reads::Reads,
@@ -84,6 +86,8 @@ pub(super) struct Replica {
     max_waiting: usize,
     /// The term and leader to which local requests were last sent.
     addressed: Option<(u64, ReplicaId)>,
+    /// The last message of each member, except those of earlier releases.
+    heard: BTreeMap<ReplicaId, LastMessage>,
     /// A fetched snapshot that the protocol has yet to install or reject.
     fetched: Option<Head>,
     next_join: Time,
@@ -156,6 +160,7 @@ impl Replica {
             published: watch::Sender::new(published),
             max_waiting: options.max_waiting,
             addressed: None,
+            heard: BTreeMap::new(),
             fetched: None,
             next_join: now,
             ticked_log_end: 0,
@@ -208,9 +213,6 @@ impl Replica {
         self.ticked_log_end = self.raft.log().indexes().end;
         self.proposals.prune();
         self.reads.prune();
-        for data in self.proposals.resend(now, false) {
-            self.raft.handle(now, Input::Propose(data));
-        }
         self.recent_commit.update(now, &self.raft);
         if self.raft.leader().is_none() && now >= self.next_join {
             self.next_join = now + JOIN_INTERVAL;
@@ -296,37 +298,6 @@ impl Replica {
     fn discard_fetched(&mut self, io: &mut Io) {
         if let Some(unused) = self.fetched.take() {
             io.discard(unused.table);
-        }
-    }
-
-    /// Returns the time at which local requests that were held back are due.
-    pub(super) fn next_request_at(&self) -> Option<Time> {
-        self.addressee()?;
-        self.proposals.next_at().into_iter().chain(self.reads.next_at()).min()
-    }
-
-    /// Returns the leader, once this replica has a state that it trusts. Without one it may need a
-    /// snapshot, which would cost the commands in flight their replies.
-    fn addressee(&self) -> Option<ReplicaId> {
-        self.raft
-            .leader()
-            .filter(|_| self.executor.head.applied.last.index > 0 && !self.is_suspect())
-    }
-
-    fn pass_requests(&mut self, now: Time) {
-        let Some(leader) = self.addressee() else { return };
-        let current = Some((self.raft.term(), leader));
-        let is_new = std::mem::replace(&mut self.addressed, current) != current;
-        if is_new {
-            for data in self.proposals.resend(now, true) {
-                self.raft.handle(now, Input::Propose(data));
-            }
-        }
-        while let Some(data) = self.proposals.next_batch(now, self.executor.head.time) {
-            self.raft.handle(now, Input::Propose(data));
-        }
-        if let Some(id) = self.reads.next_request(now, is_new) {
-            self.raft.handle(now, Input::Read(id));
         }
     }
 

@@ -36,7 +36,7 @@ const CHAIN: Domain = Domain::new("aether 2026-12 raft snapshot chunk v1");
 const FULL_CHUNK: usize = 1 << 20;
 /// The maximum frame length: a full chunk that ends with the longest row.
 const MAX_FRAME: usize = MAX_VALUE + 2 * FULL_CHUNK;
-/// The time limit for receiving one frame.
+/// The time without a byte after which a transfer has failed.
 const STALL: Duration = Duration::from_secs(30);
 /// The time limit for sending one frame. The fetcher stores rows at low priority, so its other
 /// writes can delay it.
@@ -64,7 +64,7 @@ impl Chain {
     }
 
     async fn next(&mut self, reader: &mut FrameReader) -> io::Result<Bytes> {
-        let frame = timeout(STALL, reader.next()).await??.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let frame = reader.next_unless_stalled(STALL).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         self.unseal(&frame).ok_or_else(|| io::Error::other("corrupt snapshot chunk: hash mismatch"))
     }
 }
@@ -122,7 +122,7 @@ pub(super) async fn fetch(
     (source, group): (PublicKey, Secret),
     table: Table,
 ) -> io::Result<(u64, Head)> {
-    let stream = node.open_stream(peer_id(&source), STREAM).await;
+    let stream = node.open_bulk_stream(peer_id(&source), STREAM).await;
     let mut stream = stream.map_err(io::Error::other)?;
     stream.write_all(&group.0).await?;
     stream.flush().await?;

@@ -1,6 +1,7 @@
 //! Raft groups on real nodes, over loopback.
 
 mod comparison;
+mod slow_links;
 
 use std::{fs, path::Path, time::Duration};
 

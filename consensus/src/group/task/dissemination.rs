@@ -6,15 +6,20 @@
 
 use std::time::Duration;
 
-use super::{Driver, TICK};
+use tokio_util::bytes::Bytes;
+
+use super::{Driver, RESEND_AFTER, TICK};
 use crate::{
     env::now,
     execution::machine::StateMachine,
+    group::links,
     simplex::proto::replica::{Peer, To},
 };
 
 /// The longest time that commands wait to be sent together with a vote.
 const MAX_GATHER: Duration = Duration::from_millis(10);
+/// The queued bytes at which a link counts as busy: more than votes and reports take.
+const BUSY: usize = 32 << 10;
 
 impl<S: StateMachine> Driver<S> {
     /// Sends the unsent commands, unless they are being held back for batching.
@@ -35,6 +40,18 @@ impl<S: StateMachine> Driver<S> {
                 self.pool.recheck(id, |commands| self.execution.refusal_of(commands));
             }
             self.offer_commands();
+        }
+    }
+
+    /// Sends overdue commands again, except on links that are still busy with earlier ones.
+    pub(super) fn resend_overdue_commands(&mut self) {
+        let (validators, _) = self.peers.linked();
+        let validators = validators.into_iter().map(Peer::validator);
+        let free: Vec<_> =
+            validators.filter(|peer| self.peers.queued_bytes(*peer) < BUSY).collect();
+        for frame in self.pool.resend_frames(RESEND_AFTER) {
+            let bytes = Bytes::from(frame.encode(links::COMMANDS));
+            free.iter().for_each(|peer| self.send(To::Peer(*peer), bytes.clone()));
         }
     }
 

@@ -139,6 +139,23 @@ impl Raft {
         waits
     }
 
+    #[cfg(feature = "net")]
+    pub(crate) const fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Counts a member as heard, because its messages are [late](super::lateness). A follower tells
+    /// its leader, which gets no other sign of it meanwhile. This confirms no read.
+    #[cfg(feature = "net")]
+    pub(crate) fn on_late(&mut self, now: Time, member: ReplicaId) {
+        self.now = now;
+        if self.role() == Role::Leader {
+            self.on_heartbeat_ack(member, 0);
+        } else if self.leader() == Some(member) && self.follow(member) {
+            self.send(member, Body::HeartbeatAck { round: 0 });
+        }
+    }
+
     /// Continues with the same log under a new incarnation, after the disk was found to have lost
     /// writes.
     pub fn reincarnate(&mut self, incarnation: u64) {

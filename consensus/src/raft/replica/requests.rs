@@ -1,0 +1,112 @@
+//! Messages from other members, and local requests on their way to the leader.
+
+use std::sync::Arc;
+
+use aether_core::{Protocol as _, Time};
+
+use super::Replica;
+use crate::{
+    raft::{
+        links::Links,
+        proposals::{BatchHead, Turn},
+        proto::{Body, Input, Message, Payload, Raft, ReplicaId, lateness::LastMessage},
+    },
+    simplex::proto::item::CommandBatchId,
+};
+
+/// Returns the ids of the batches in the log after an index.
+fn batches_after(raft: &Raft, index: u64) -> impl Iterator<Item = CommandBatchId> {
+    let entries = (index + 1..).map_while(|index| raft.log().entry(index));
+    entries.filter_map(|entry| match &entry.payload {
+        Payload::Data(data) => Some(BatchHead::of(data)?.id),
+        _ => None,
+    })
+}
+
+impl Replica {
+    /// Handles a message, which has the time at which it was `sent` unless it is from an earlier
+    /// release.
+    pub(in crate::raft) fn on_message(
+        &mut self,
+        now: Time,
+        from: ReplicaId,
+        sent: Option<Time>,
+        message: Message,
+    ) {
+        match sent {
+            Some(sent) => self.heard.insert(from, LastMessage::new(now, sent, self.raft.config())),
+            None => self.heard.remove(&from),
+        };
+        if let Body::Propose { data } = &message.body {
+            match self.turn_of(data) {
+                Turn::Due => {}
+                // An earlier release may have given up on the batch before.
+                Turn::Early if sent.is_none() => {}
+                Turn::Early | Turn::Past => return,
+            }
+        }
+        self.raft.handle(now, Input::Message { from, message });
+    }
+
+    /// Counts the members whose messages are late as heard, and returns whether there were any.
+    pub(in crate::raft) fn hear_late_members(&mut self, now: Time, links: &Links) -> bool {
+        let mut is_any_late = false;
+        self.heard.retain(|member, last| {
+            let inflow = links.inflow(&member.node);
+            if inflow.is_some_and(|inflow| last.check_late(now, inflow, self.raft.config())) {
+                self.raft.on_late(now, *member);
+                is_any_late = true;
+            }
+            self.raft.leader() == Some(*member) || self.raft.log().membership().contains(member)
+        });
+        is_any_late
+    }
+
+    fn turn_of(&self, data: &[u8]) -> Turn {
+        let head = &self.executor.head;
+        let unapplied = batches_after(&self.raft, head.applied.last.index);
+        let turn = |batch: BatchHead| batch.turn(&self.executor.sessions, head.time, unapplied);
+        BatchHead::of(data).map_or(Turn::Due, turn)
+    }
+
+    /// Returns the time at which local requests that were held back are due.
+    pub(in crate::raft) fn next_request_at(&self) -> Option<Time> {
+        self.addressee()?;
+        let batch = self.proposals.next_at(self.executor.head.time);
+        batch.into_iter().chain(self.reads.next_at()).min()
+    }
+
+    /// Returns the leader, once this replica has a state that it trusts. Without one it may need a
+    /// snapshot, which would cost the commands in flight their replies.
+    fn addressee(&self) -> Option<ReplicaId> {
+        self.raft
+            .leader()
+            .filter(|_| self.executor.head.applied.last.index > 0 && !self.is_suspect())
+    }
+
+    pub(super) fn pass_requests(&mut self, now: Time) {
+        let Some(leader) = self.addressee() else { return };
+        let current = Some((self.raft.term(), leader));
+        let is_new = std::mem::replace(&mut self.addressed, current) != current;
+        if is_new {
+            let keeps_order = leader == self.raft.id() || self.heard.contains_key(&leader);
+            self.proposals.on_new_leader(keeps_order);
+        }
+        let unapplied = batches_after(&self.raft, self.executor.head.applied.last.index);
+        if let Some(probe) = self.proposals.look_for_loss(now, unapplied) {
+            self.reads.push(probe);
+        }
+        while let Some(data) = self.proposals.next_batch(now, self.executor.head.time) {
+            self.propose(now, leader, data);
+        }
+        if let Some(id) = self.reads.next_request(now, is_new) {
+            self.raft.handle(now, Input::Read(id));
+        }
+    }
+
+    fn propose(&mut self, now: Time, leader: ReplicaId, data: Arc<[u8]>) {
+        if leader != self.raft.id() || self.turn_of(&data) == Turn::Due {
+            self.raft.handle(now, Input::Propose(data));
+        }
+    }
+}
