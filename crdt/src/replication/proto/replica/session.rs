@@ -39,7 +39,7 @@ const VERSION: u8 = 2;
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(1);
 /// Interval between comparisons in a session that isn't resting, plus up to half as much jitter.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a peer may take to answer a hello.
+/// How long a peer may take to answer a hello, while no entries move.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of times a hello is deferred, by a second each, while entries are in flight.
@@ -256,6 +256,10 @@ impl<B: Base> Replica<B> {
         let Some(message) = Message::decode(bytes).map_err(|_| Fault::Malformed)? else {
             return self.on_notice(from, bytes);
         };
+        if matches!(message, Message::Entry { .. } | Message::Ack { .. }) {
+            // On a slow link, the hello or its answer waits behind entries.
+            session.reply_deadline = now + REPLY_TIMEOUT;
+        }
         match message {
             Message::Hello { version, asks, digest, .. } => {
                 session.progress.version = Some(version);

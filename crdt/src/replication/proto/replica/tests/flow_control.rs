@@ -65,3 +65,19 @@ fn a_user_waits_when_too_many_writes_are_not_synced() {
     node.sync(NOW);
     assert_eq!(node.write(NOW, 4), []);
 }
+
+#[test]
+fn a_hello_may_wait_for_as_long_as_entries_move() {
+    let mut node = Node::new();
+    (0..200).for_each(|token| drop(node.write(NOW, token)));
+    node.sync(NOW);
+    node.connect_empty(NOW, 1);
+    let closes =
+        |outputs: Vec<Output>| outputs.iter().any(|one| matches!(one, Output::Close { .. }));
+    for upto in 1..200 {
+        let now = NOW + seconds(upto);
+        assert!(!closes(node.handle(now, Input::Timeout)), "after {upto} s");
+        node.say(now, 1, &ack(upto, &[]));
+    }
+    assert!(closes(node.handle(NOW + seconds(230), Input::Timeout)));
+}
