@@ -1,5 +1,6 @@
 //! Submits this member's operations in order. Operations that arrive while a command is in flight
-//! are batched into the next command.
+//! are batched into the next command. Over a long round trip, that one leaves after [`INTERVAL`]
+//! without waiting for the reply, and the group keeps the order.
 
 use std::{
     collections::VecDeque,
@@ -11,7 +12,14 @@ use std::{
 
 use aether_consensus::{SubmitError, raft::RaftGroup};
 use aether_mesh::memory::Budget;
-use tokio::sync::{Notify, oneshot};
+use futures::{
+    FutureExt as _, TryFutureExt as _,
+    future::{self, BoxFuture},
+};
+use tokio::{
+    sync::{Notify, mpsc, oneshot, watch},
+    time::timeout,
+};
 
 use super::reserved::{Names, hidden_tasks};
 use crate::{
@@ -34,6 +42,12 @@ const MAX_QUEUED_OPS: usize = 1 << 16;
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// The maximum size of the reply to one fetch or lease.
 const MAX_FETCHED: usize = 2 << 20;
+/// The time between commands, while earlier ones are unanswered.
+const INTERVAL: Duration = Duration::from_millis(4);
+/// The maximum commands in flight: enough for a round trip of half a second.
+const MAX_INFLIGHT: usize = 128;
+/// The size of the commands in flight at which the next one waits for a reply.
+const MAX_INFLIGHT_BYTES: usize = 256 << 10;
 
 /// Returns how many fetch and lease replies fit in this node's memory at once.
 pub(crate) fn max_fetches() -> usize {
@@ -98,8 +112,38 @@ fn assemble(batch: Vec<Item>, hidden: &[u64]) -> (Vec<u8>, Vec<(bool, Answer)>) 
 struct Queue {
     items: VecDeque<Item>,
     bytes: usize,
-    is_busy: bool,
+    /// The number of items that have left the queue.
+    taken: u64,
+    /// The number of commands whose items are taken, and not answered yet.
+    inflight: usize,
     is_closed: bool,
+}
+
+impl Queue {
+    fn pop(&mut self) -> Option<Item> {
+        let item = self.items.pop_front()?;
+        self.bytes -= item.bytes.len();
+        self.taken += 1;
+        Some(item)
+    }
+}
+
+/// What commands take of the limits on those in flight.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Load {
+    bytes: usize,
+    fetches: usize,
+}
+
+type Replies = Vec<Result<Reply, Error>>;
+
+/// A command in flight.
+struct Inflight<'a> {
+    replies: BoxFuture<'a, Result<Replies, SubmitError>>,
+    answers: Vec<(bool, Answer)>,
+    load: Load,
+    /// The number of items that had ever been queued when the command was made.
+    queued: u64,
 }
 
 #[derive(Debug, Default)]
@@ -135,7 +179,7 @@ impl Batcher {
         let bytes = op.map(encode).unwrap_or_default();
         let max_bytes = MAX_QUEUED_BYTES.min(Budget::global().capacity() / 4);
         let mut queue = self.lock();
-        if op.is_none() && !queue.is_busy {
+        if op.is_none() && queue.items.is_empty() && queue.inflight == 0 {
             // Nothing is queued or in flight, so the barrier has nothing to wait for.
             let _ = answer.send(Ok(Reply::Done));
         } else if bytes.len() > FULL_COMMAND_BYTES {
@@ -147,59 +191,94 @@ impl Batcher {
         } else if !queue.is_closed {
             queue.bytes += bytes.len();
             queue.items.push_back(Item { bytes, answer, is_fetch: op.is_some_and(is_fetch), task });
-            if !std::mem::replace(&mut queue.is_busy, true) {
+            if queue.items.len() == 1 {
                 self.filled.notify_one();
             }
         }
         Pending { reply, is_write: op.is_some() }
     }
 
-    /// Takes the next batch. Also returns the number of items still queued.
-    fn take(&self) -> (Vec<Item>, usize) {
+    /// Takes the next batch, which fits beside the commands in flight. Also returns its load, and
+    /// the number of items ever queued.
+    fn take(&self, inflight: Load) -> Option<(Vec<Item>, Load, u64)> {
         let mut queue = self.lock();
         let mut batch = Vec::new();
-        let mut bytes = 0;
-        let mut fetches = 0;
+        let mut load = Load::default();
         while batch.len() < MAX_COMMAND_OPS
-            && fetches < max_fetches()
-            && bytes < FULL_COMMAND_BYTES
-            && let Some(item) = queue.items.pop_front()
+            && inflight.fetches + load.fetches < max_fetches()
+            && load.bytes < FULL_COMMAND_BYTES
+            && let Some(item) = queue.pop()
         {
-            fetches += usize::from(item.is_fetch);
-            bytes += item.bytes.len();
+            load.fetches += usize::from(item.is_fetch);
+            load.bytes += item.bytes.len();
             batch.push(item);
         }
-        queue.bytes -= bytes;
-        queue.is_busy = !batch.is_empty();
-        (batch, queue.items.len())
+        if batch.is_empty() {
+            return None;
+        }
+        queue.inflight += 1;
+        Some((batch, load, queue.taken + queue.items.len() as u64))
     }
 
     pub(super) async fn run(self: Arc<Self>, group: RaftGroup<Machine>) {
         let _closer = Closer(Arc::clone(&self));
-        loop {
-            let (batch, left) = self.take();
-            if batch.is_empty() {
+        let total = watch::Sender::new(Load::default());
+        let (submitted, inflight) = mpsc::channel(MAX_INFLIGHT);
+        tokio::join!(self.submit_all(&group, &total, submitted), self.answer_all(&total, inflight));
+    }
+
+    async fn submit_all<'a>(
+        &self,
+        group: &'a RaftGroup<Machine>,
+        total: &watch::Sender<Load>,
+        submitted: mpsc::Sender<Inflight<'a>>,
+    ) {
+        let mut changes = total.subscribe();
+        let has_room = |all: &Load| all.bytes < MAX_INFLIGHT_BYTES && all.fetches < max_fetches();
+        while let Ok(place) = submitted.reserve().await {
+            let inflight = *total.borrow();
+            let Some((batch, load, queued)) = self.take(inflight) else {
                 self.filled.notified().await;
                 continue;
-            }
-            let tasks = batch.iter().filter_map(|item| item.task).collect();
-            let hidden = hidden_tasks(&group, tasks).await;
-            let (command, answers) = assemble(batch, hidden.as_deref().unwrap_or_default());
-            let applied = match hidden {
-                Err(error) => Err(error),
-                Ok(_) if command.is_empty() => Ok(Vec::new()),
-                Ok(_) => group.submit(&command.into()).await.map(|applied| applied.reply),
             };
-            match applied {
-                Ok(replies) => self.answer(answers, replies),
-                Err(error) => self.fail(answers, left, &error.into()),
-            }
+            total.send_modify(|all| {
+                all.bytes += load.bytes;
+                all.fetches += load.fetches;
+            });
+            let tasks = batch.iter().filter_map(|item| item.task).collect();
+            let hidden = hidden_tasks(group, tasks).await;
+            let (command, answers) = assemble(batch, hidden.as_deref().unwrap_or_default());
+            let replies = match hidden {
+                Err(error) => future::err(error).boxed(),
+                Ok(_) if command.is_empty() => future::ok(Vec::new()).boxed(),
+                Ok(_) => match group.enqueue(&command.into()).await {
+                    Ok(applied) => applied.map_ok(|applied| applied.reply).boxed(),
+                    Err(error) => future::err(error).boxed(),
+                },
+            };
+            place.send(Inflight { replies, answers, load, queued });
+            let _ = timeout(INTERVAL, changes.wait_for(|all| *all == Load::default())).await;
+            let _ = changes.wait_for(has_room).await;
             // Callers that just got a reply often submit again, so let them join the next batch.
             tokio::task::yield_now().await;
         }
     }
 
-    fn answer(&self, answers: Vec<(bool, Answer)>, replies: Vec<Result<Reply, Error>>) {
+    async fn answer_all(&self, total: &watch::Sender<Load>, mut all: mpsc::Receiver<Inflight<'_>>) {
+        while let Some(Inflight { replies, answers, load, queued }) = all.recv().await {
+            match replies.await {
+                Ok(replies) => self.answer(answers, replies),
+                Err(error) => self.fail(answers, queued, &error.into()),
+            }
+            self.lock().inflight -= 1;
+            total.send_modify(|all| {
+                all.bytes -= load.bytes;
+                all.fetches -= load.fetches;
+            });
+        }
+    }
+
+    fn answer(&self, answers: Vec<(bool, Answer)>, replies: Replies) {
         let mut replies = replies.into_iter();
         for (is_op, answer) in answers {
             let reply = is_op.then(|| replies.next()).flatten().unwrap_or(Ok(Reply::Done));
@@ -214,11 +293,11 @@ impl Batcher {
         }
     }
 
-    /// Fails a command's operations, and also the first `older` queued operations, which were
-    /// already waiting when the command was submitted.
-    fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
+    /// Fails a command's operations, and also those among the first `queued` that still wait, as
+    /// they did when the command was submitted.
+    fn fail(&self, answers: Vec<(bool, Answer)>, queued: u64, error: &Error) {
         let queue = &mut *self.lock();
-        let older = queue.items.drain(..older).inspect(|item| queue.bytes -= item.bytes.len());
+        let older = (queue.taken..queued).map_while(|_| queue.pop());
         let all =
             answers.into_iter().map(|(_, answer)| answer).chain(older.map(|item| item.answer));
         all.for_each(|answer| _ = answer.send(Err(error.clone())));

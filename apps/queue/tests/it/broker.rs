@@ -183,3 +183,27 @@ async fn messages_keep_the_order_of_their_calls_and_a_reader_follows() {
     stream.delete().await.unwrap();
     assert!(matches!(soon(reader.next()).await, Err(Error::NotFound(..))));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_in_flight_on_a_long_link_keep_their_order_under_a_new_leader() {
+    let [(_first, leader), (node, broker), (heir, _third)] = members().await;
+    let stream = broker.create_stream("s", StreamConfig::new(["s"])).await.unwrap();
+    let mut at_leader = leader.stream("s").read(Vec::new(), Start::All).await.unwrap();
+    let publish = |number: u64| stream.publish(NewMessage::new("s", number.to_string()));
+    node.simulate_latency(Duration::from_millis(200));
+    let mut calls = Vec::new();
+    let publishing = async {
+        for number in 1..=100 {
+            calls.push(publish(number));
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let heir = heir.secret_key().public();
+    let moving = async {
+        soon(at_leader.next()).await.unwrap();
+        leader.transfer_leadership(&heir).await.unwrap();
+    };
+    tokio::join!(publishing, moving);
+    let stored = try_join_all(calls).await.unwrap();
+    assert!(stored.iter().map(|one| one.sequence).eq(1..=100), "{stored:?}");
+}
