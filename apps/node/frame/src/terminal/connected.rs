@@ -1,6 +1,9 @@
 //! The connection from a command to a running node.
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
 use aether_node_api::{
     client::{ApiFile, Client, ClientError, ClientOptions},
@@ -20,6 +23,8 @@ pub struct Connected {
     url_source: String,
     /// The system's node, if the client lacks the credentials in its data folder.
     locked: Option<SystemNode>,
+    /// The data folder that named the URL, if one did, and the flags that go with it.
+    found_in: Option<(PathBuf, Remote)>,
 }
 
 impl Connected {
@@ -34,6 +39,7 @@ impl Connected {
                 client: Client::with(url, &remote.apply_to(ClientOptions::default()))?,
                 url_source: "from --api or AETHER_API".into(),
                 locked: None,
+                found_in: None,
             });
         }
         if let Some(system) = SystemNode::find(common)? {
@@ -62,7 +68,16 @@ impl Connected {
     fn by_file(file: &ApiFile, path: &Path, remote: &Remote) -> anyhow::Result<Self> {
         let url_source = format!("from {}, written by process {}", path.display(), file.pid);
         let client = Client::with(&file.api, &remote.apply_to(file.options()))?;
-        Ok(Self { client, url_source, locked: None })
+        let found_in = path.parent().map(|data| (data.to_owned(), remote.clone()));
+        Ok(Self { client, url_source, locked: None, found_in })
+    }
+
+    /// Returns a new client if the node's data folder now names another URL, as after a restart
+    /// on a port that the system chose.
+    pub fn moved(&self) -> Option<Self> {
+        let (data, remote) = self.found_in.as_ref()?;
+        let file = ApiFile::read(data).ok()?.filter(|file| file.api != self.client.url())?;
+        Self::by_file(&file, &ApiFile::path(data), remote).ok()
     }
 
     /// Uses the data folder if this user can read it, and else the address in the settings.
@@ -78,7 +93,12 @@ impl Connected {
         }
         let url = system.url().with_context(|| system.advice())?;
         let client = Client::with(&url, &remote.apply_to(ClientOptions::default()))?;
-        Ok(Self { client, url_source: format!("from {file}"), locked: Some(system) })
+        Ok(Self {
+            client,
+            url_source: format!("from {file}"),
+            locked: Some(system),
+            found_in: None,
+        })
     }
 
     /// Adds advice to the error if the node is unreachable.

@@ -9,7 +9,7 @@ use clap::Args;
 const LAST: usize = 900;
 
 /// Arguments that select a running node and authenticate to it.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Remote {
     /// URL of the node's API [default: from api.json in the data folder]
     #[arg(long, value_name = "URL", env = "AETHER_API")]

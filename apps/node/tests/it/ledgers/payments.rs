@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::{done, run};
-use crate::support::{Node, aether, data, output, stderr, stdout};
+use crate::support::{Node, aether, data, output, stderr, stdout, within};
 
 const PROGRAMS: usize = 10;
 const DICE: Domain = Domain::new("aether test payments v1");
@@ -222,6 +222,36 @@ fn a_payment_with_an_id_has_an_unknown_outcome_without_a_node() {
             assert_eq!(status(&["--id", "INVOICE-17"]), Some(4), "{command:?} {api:?}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_payment_follows_its_node_to_another_port() {
+    let node = Node::start("moved", &[]).await;
+    let home = tempfile::tempdir().unwrap();
+    let [main, ada] = ["main", "ada"].map(|name| key(home.path(), name));
+    done(&node, &["init", "coins", "--validators", "1", "--fund", &format!("{main}=9")]);
+    let old_port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let current = std::fs::read_to_string(node.data().join("api.json")).unwrap();
+    let outdated = current.replace(node.address(), &old_port.local_addr().unwrap().to_string());
+    let file = data(home.path()).join("api.json");
+    std::fs::write(&file, outdated).unwrap();
+
+    let mut command = aether(home.path());
+    command.args(["ledger", "send", "coins", "ada", "1", "--deadline", "60s"]);
+    let sending = std::thread::spawn(move || output(command.env("AETHER_PASSWORD", "tea")));
+    // The old port answers until the transaction is submitted.
+    loop {
+        let program = within("a request", old_port.accept()).await.unwrap().0;
+        if forward(program, TcpStream::connect(node.address()).await.unwrap(), true).await.is_err()
+        {
+            break;
+        }
+    }
+    drop(old_port);
+    std::fs::write(&file, current).unwrap();
+    let sent = sending.join().unwrap();
+    assert!(sent.status.success(), "{}", stderr(&sent));
+    assert_eq!(done(&node, &["balance", "coins", &ada.to_string()]), "1");
 }
 
 /// Kills and restarts a node.

@@ -64,6 +64,8 @@ pub(super) async fn transact(
     signer: &mut impl Signer,
     request: &Request<'_>,
 ) -> anyhow::Result<LedgerTransaction> {
+    let moved = node.moved();
+    let node = moved.as_ref().unwrap_or(node);
     let group = &args.target.group;
     let not_submitted = |error| not_submitted(unknown_if_repeated(request.once, error));
     let ledger = node.explain(node.client.local_ledger(group).await).map_err(not_submitted)?;
@@ -76,6 +78,8 @@ pub(super) async fn transact(
     let least = ledger.least_fee(&transaction, request.call);
     transaction.fee = request.fee.unwrap_or(least);
     for _ in 0..MAX_TRIES {
+        let moved = node.moved();
+        let node = moved.as_ref().unwrap_or(node);
         let account = node.client.ledger_account(group, &own, args.call(false)).await;
         transaction.nonce = node.explain(account).map_err(not_submitted)?.nonce;
         transaction.signatures.clear();
@@ -161,7 +165,6 @@ async fn submit(
     transaction: &Transaction,
     once: bool,
 ) -> Outcome {
-    let client = &node.client;
     let group = &args.target.group;
     let deadline = args.deadline;
     let mut outcome = Outcome::Refused("transaction not submitted".to_owned());
@@ -169,6 +172,8 @@ async fn submit(
         loop {
             let in_flight = Outcome::Unknown("no response from the node".to_owned());
             let was_unknown = matches!(mem::replace(&mut outcome, in_flight), Outcome::Unknown(_));
+            let moved = node.moved();
+            let client = &moved.as_ref().unwrap_or(node).client;
             let answer = match once {
                 true => client.submit_request(group, transaction, deadline).await,
                 false => client.submit_transaction(group, transaction, deadline).await,
