@@ -31,10 +31,11 @@
 #   evm       Ethereum's tools under faults and through a balancer, 10,000 transactions beside anvil,
 #             hostile blocks, a large genesis, ten million transactions, and the program without the chain
 #   web       10,000 histories through three edges; real web applications, bare and behind edges;
-#             edges that restart in turn under load
+#             edges that restart in turn under load, or have a wrong clock or a full disk
 #   tour      all of the tour, with 5, 25 and 50 nodes
+#   manual    the examples of all pages
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
-#   systems   whether all compiles for macOS and Windows
+#   systems   whether all compiles for macOS and Windows, with the oldest Rust, and without libp2p
 #   compat    programs written for an earlier release, built from the packed libraries and from a
 #             git URL; and its nodes in one mesh with today's    AETHER_OLD names its program
 #   chaos     500 new seeds of settings and faults      AETHER_CHAOS_SEEDS

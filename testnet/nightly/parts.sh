@@ -1,8 +1,8 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # Sourced by nightly.sh: the checks of each part. A short run leaves out what CI runs anyway.
 
-parts=(seeds model values kills spaces store queue jobs evm web tour networks systems compat api
-    soak chaos upgrade packages fuzz mutants bench)
+parts=(seeds model values kills spaces store queue jobs evm web tour manual networks systems compat
+    api soak chaos upgrade packages fuzz mutants bench)
 
 # CI ends with one of these short checks. Each must have fixed seeds, take at most about two minutes,
 # and compile nothing after `cargo test --workspace`.
@@ -109,6 +109,7 @@ part_web() {
         tests -p aether-cdn --all-features --test it -- histories::
     check applications apps/cdn/tests/applications/run.sh "$(size all flask)"
     check rolling apps/node/tests/rolling.sh
+    check hosts apps/node/tests/edge-hosts.sh
     full certificates apps/node/tests/acme.sh faults
     full turns AETHER_SEEDS=500 tests -p aether-cdn --all-features --lib -- turns::
 }
@@ -123,6 +124,8 @@ part_tour() {
     full 50 lab --nodes 50
 }
 
+part_manual() { check pages apps/node/tests/manual/run.sh; }
+
 part_networks() {
     full hosts AETHER_NETWORKS=1 soak -p aether-lab --test it -- networks:: --test-threads=1 --nocapture
     brief hosts tests --workspace --test it -- networks::changes --ignored --nocapture
@@ -130,6 +133,8 @@ part_networks() {
 
 part_systems() {
     check clippy AETHER_CRATES="${short:+aether-mesh-store aether-process}" testnet/systems.sh
+    check oldest .ci/step oldest "$PWD/target/ci"
+    check pure .ci/step pure "$PWD/target/ci"
 }
 
 part_compat() {

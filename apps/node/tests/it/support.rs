@@ -31,8 +31,11 @@ where
     Fut: Future<Output = bool>,
 {
     within(what, async {
+        // Most conditions run the program, which takes the processor from the nodes.
+        let mut pause = Duration::from_millis(20);
         while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(Duration::from_millis(300));
         }
     })
     .await;

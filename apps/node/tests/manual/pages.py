@@ -1,5 +1,6 @@
 """Types the examples of the manual's pages. docs/testing.md describes their notation."""
 
+import argparse
 import glob
 import os
 import re
@@ -22,6 +23,10 @@ BLOCK = re.compile(
 SERVER = re.compile(r"aether (run|cdn run|evm dev|testnet up(?!.*--detach))\b")
 PROJECT = re.compile(r"(?:[A-Z_]+=\S+ )*(?:cargo |(?P<script>(?:\./)?(?:testnet|\.ci)/\S+))")
 SAVED = re.compile(r"Save this as `([\w.]+)`:$")
+TESTNET = re.compile(r"\[testnet\]\(testnet\.md\)[^.]*:\n\n```")
+
+# The number of turns in which each page that needs a testnet is typed once.
+TURNS = 8
 
 # Arguments that stand for the reader's own, where the program checks their form.
 PEER = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN"
@@ -67,7 +72,7 @@ def script(page):
     """Returns a page's commands, and the expected output of each block by the name of its file."""
     lines, expected = [], {}
     # Other pages start their nodes themselves, or need none.
-    has_testnet = bool(re.search(r"\[testnet\]\(testnet\.md\)[^.]*:\n\n```", page))
+    has_testnet = bool(TESTNET.search(page))
     if has_testnet:
         lines.append("open_testnet")
     for number, block in enumerate(BLOCK.finditer(page)):
@@ -118,9 +123,22 @@ def type_page(path):
     return None
 
 
+def pages_of_turn(pages: list[Path], turn: int) -> list[Path]:
+    """Returns the pages that need no testnet, and this turn's share of the others."""
+    slow = [page for page in pages if page.name != "README.md" and TESTNET.search(page.read_text())]
+    chosen = slow[turn % TURNS :: TURNS]
+    print(f"turn {turn}: typing {len(chosen)} of the {len(slow)} pages that need a testnet")
+    return [page for page in pages if page in chosen or page not in slow]
+
+
 def main():
-    pages = [Path(name) for name in sys.argv[1:]]
-    pages = pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--turn", type=int)
+    parser.add_argument("pages", type=Path, nargs="*")
+    arguments = parser.parse_args()
+    pages = arguments.pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
+    if arguments.turn is not None:
+        pages = pages_of_turn(pages, arguments.turn)
     failures = 0
     with ThreadPoolExecutor(2) as pool:
         for page, problem in zip(pages, pool.map(type_page, pages), strict=True):

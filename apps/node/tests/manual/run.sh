@@ -1,5 +1,8 @@
 #!/usr/bin/env bash
-# Types the examples of the README and docs/ against a testnet: run.sh [PAGE...]
+# Types the examples of the README and docs/ against a testnet: run.sh [--turn N] [PAGE...]
+#
+# Starting a testnet is most of a page's time. With --turn, the README and the pages that need none
+# are typed, and every eighth of the others.
 #
 # Needs Python 3.11 with venv, npm, curl, jq, etcdctl, iproute2 and user namespaces; exits with 77 if the
 # last are missing. The examples use the default ports, so each page has a network of its own.
