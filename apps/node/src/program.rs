@@ -43,7 +43,10 @@ use self::{
 
 /// The config file's sections in order, excluding the mesh node's own sections, which come first.
 pub(crate) const SECTIONS: &[Schema] = &[
+    Schema::of::<settings::links::Bandwidth>(),
+    Schema::of::<settings::links::Relay>(),
     Schema::of::<settings::cluster::ClusterSettings>(),
+    Schema::of::<aether_node_stores::raft::config::RaftSettings>(),
     Schema::of::<attachments::config::AttachmentsSettings>(),
     Schema::of::<groups::config::Groups>(),
     #[cfg(feature = "evm")]

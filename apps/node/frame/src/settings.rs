@@ -7,6 +7,7 @@ pub mod api;
 pub mod cluster;
 pub mod keys;
 mod layers;
+pub mod links;
 pub mod log;
 pub mod node;
 pub mod secrets;

@@ -90,7 +90,11 @@ async fn run_node(
     let api_url = settings::api::url(socket.local_addr()?, api.is_tls());
     // Install the handlers before the node starts, so that even an early stop is graceful.
     let mut signals = Signals::catch_for_server()?;
+    let bandwidth: settings::links::Bandwidth = settings.section()?;
+    let relay: settings::links::Relay = settings.section()?;
     let configure = |config: &mut Config| {
+        bandwidth.apply_to(config);
+        relay.apply_to(config);
         limit_handshakes(config);
         aether_node_operations::testnet::configure(config);
     };

@@ -38,6 +38,7 @@ pub const RAFT_KINDS: &[&Kind] = &[&STORE, &MAP, &BROKER];
 /// Opens these features.
 pub fn open<'a>(start: &'a mut Startup<'_>) -> Opening<'a, ()> {
     Box::pin(async move {
+        start.settings.section::<raft::config::RaftSettings>()?.install(start.node);
         let kv = kv::KvFeature::open(start).await?;
         start.add(kv);
         let queues = queues::QueuesFeature::open(start).await?;

@@ -9,6 +9,7 @@ pub(crate) mod backup;
 pub(crate) mod checks;
 pub(crate) mod commands;
 pub mod concerns;
+pub mod config;
 mod founded;
 pub(crate) mod health;
 mod members;
@@ -34,7 +35,7 @@ pub trait RaftApp: Clone + Send + Sync + 'static {
     /// The application's kind, which must have a Raft namespace.
     const KIND: &'static Kind;
 
-    /// Creates an application with default options, whose Raft groups have up to `voters` voters.
+    /// Creates an application with the node's options. Its Raft groups have up to `voters` voters.
     fn create(
         node: &Node,
         name: &str,

@@ -275,7 +275,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "roles.relay_when_public",
         "Relay automatically if the preset is internet or closed and this node is directly \
-         reachable: up to 1,024 connections, each limited to an hour and 1 GiB.",
+         reachable, within the quotas of the section relay.",
         "true",
     ),
     key(

@@ -3,6 +3,7 @@
 //! [`diagnose`] and [`why_relayed`] are pure. [`Facts::collect`] reads a node's existing state and
 //! sends nothing over the network.
 
+pub(crate) mod links;
 pub mod resources;
 
 use std::time::Duration;
@@ -17,6 +18,8 @@ use aether_node_frame::{
     findings::{info, problem},
     terminal::output,
 };
+
+use self::links::LinkFacts;
 
 /// Observations of a node and its network.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +46,7 @@ pub struct Facts {
     pub wrong_clocks: Vec<i64>,
     /// A warning about the node's membership of a closed mesh.
     pub access: Option<String>,
+    pub links: LinkFacts,
 }
 
 impl Facts {
@@ -51,6 +55,7 @@ impl Facts {
         let network = node.status().await?;
         let config = node.config();
         let members = node.members().await?;
+        let links = LinkFacts::collect(node, &network).await?;
         let is_name = |seed: &Multiaddr| seed.to_string().starts_with("/dns");
         let NetworkStatus { connections, reachability, doubtful: unreached, outward, .. } = network;
         let relayed = connections.iter().filter(|connection| connection.relayed).count();
@@ -67,6 +72,7 @@ impl Facts {
             ahead: clock_leads(&members, wall_now().as_secs()),
             wrong_clocks: network.wrong_clocks.iter().map(|clock| clock.ahead_seconds).collect(),
             access: node.access().and_then(|access| access.warning),
+            links,
         })
     }
 }
@@ -90,7 +96,7 @@ pub fn diagnose(facts: &Facts) -> Diagnosis {
         clock(facts),
         facts.access.as_ref().map(|warning| problem("access", warning, None)),
     ];
-    conclude(found.into_iter().flatten().collect())
+    conclude(found.into_iter().flatten().chain(facts.links.findings()).collect())
 }
 
 /// Sums findings up.

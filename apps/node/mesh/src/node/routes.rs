@@ -132,7 +132,15 @@ fn is_following(status: raft::Status) -> bool {
 async fn peers(State(api): State<Api>) -> Result<Json<Vec<Peer>>, Problem> {
     let members = api.node().members().await?;
     let network = api.node().status().await?;
-    Ok(Json(join(members, network)))
+    let limits = api.node().circuit_limits().await?;
+    let mut peers = join(members, network);
+    for peer in &mut peers {
+        let limits = peer.relay.and_then(|relay| limits.get(&relay));
+        if let Some((why, limits)) = peer.why_relayed.as_mut().zip(limits) {
+            *why += &format!("; the relay {}", doctor::links::describe_limits(limits));
+        }
+    }
+    Ok(Json(peers))
 }
 
 fn join(members: Vec<Member>, network: NetworkStatus) -> Vec<Peer> {

@@ -6,7 +6,7 @@ mod health;
 pub(super) mod routes;
 
 use aether_consensus::{SubmitError, raft};
-use aether_kv::{OpenError, Options, ShardedMap, Ticket, sharded::Layout};
+use aether_kv::{OpenError, ShardedMap, Ticket, sharded::Layout};
 use aether_mesh::Node;
 use aether_node_api::{
     kv::maps::MAP,
@@ -16,7 +16,7 @@ use aether_node_api::{
 use aether_node_frame::replication::{Stopped, Subject};
 
 use super::store::stopped_by;
-use crate::raft::RaftApp;
+use crate::raft::{RaftApp, config::store_options};
 
 impl RaftApp for ShardedMap {
     const KIND: &'static Kind = &MAP;
@@ -24,15 +24,15 @@ impl RaftApp for ShardedMap {
     async fn create(node: &Node, name: &str, voters: u8) -> Result<Self, OpenError> {
         let usual = Layout::default();
         let layout = Layout { replicas: usual.replicas.min(voters), ..usual };
-        Self::create(node, name, layout, Options::default()).await
+        Self::create(node, name, layout, store_options(node)).await
     }
 
     async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
-        Self::open(node, name, Options::default()).await
+        Self::open(node, name, store_options(node)).await
     }
 
     async fn join(node: &Node, ticket: &Ticket) -> Result<Self, OpenError> {
-        Self::join(node, ticket, Options::default()).await
+        Self::join(node, ticket, store_options(node)).await
     }
 
     async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {

@@ -5,7 +5,7 @@ pub(super) mod keys;
 mod locks;
 
 use aether_consensus::SubmitError;
-use aether_kv::{Backup, Error, Options, Store};
+use aether_kv::{Backup, Error, Store};
 use aether_mesh::access::Role;
 use aether_node_api::{
     kv::{KvRestore, KvStore, KvStores, NewKvStore},
@@ -27,6 +27,7 @@ use utoipa_axum::routes;
 use super::{Api, scan};
 use crate::raft::{
     Overview, checks,
+    config::store_options,
     params::{Forcing, Leaving, Replacing},
 };
 
@@ -97,7 +98,7 @@ async fn create(
         let node = api.node().clone();
         let name = name.clone();
         async move {
-            let store = Store::create(&node, &name, members, Options::default()).await?;
+            let store = Store::create(&node, &name, members, store_options(&node)).await?;
             let _ = store.wait_for(|status| status.applied > 0).await;
             Ok(store)
         }
@@ -121,7 +122,8 @@ async fn restore(
     let node = api.node().clone();
     let name = new.name.clone();
     let restore = async move {
-        Ok(Store::restore_over(&node, (&new.name, new.members), backup, Options::default()).await?)
+        Ok(Store::restore_over(&node, (&new.name, new.members), backup, store_options(&node))
+            .await?)
     };
     api.stores.restore(&name, replace, restore).await?;
     describe(&api, &name).await.map(Json)

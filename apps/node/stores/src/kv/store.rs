@@ -2,7 +2,7 @@
 
 use aether_consensus::raft::{Health, Status};
 use aether_core::PublicKey;
-use aether_kv::{Error, OpenError, Options, Store, Ticket};
+use aether_kv::{Error, OpenError, Store, Ticket};
 use aether_mesh::Node;
 use aether_node_api::{
     errors::error_chain,
@@ -12,7 +12,7 @@ use aether_node_api::{
 };
 use aether_node_frame::replication::{Stopped, Subject};
 
-use crate::raft::{self, LocalStatus, RaftApp, SingleGroup};
+use crate::raft::{self, LocalStatus, RaftApp, SingleGroup, config::store_options};
 
 /// Describes the error that a store or map returns once it has stopped.
 pub(super) fn stopped_by(error: Error) -> Stopped {
@@ -26,15 +26,15 @@ impl RaftApp for Store {
     const KIND: &'static Kind = &STORE;
 
     async fn create(node: &Node, name: &str, voters: u8) -> Result<Self, OpenError> {
-        Self::create(node, name, voters, Options::default()).await
+        Self::create(node, name, voters, store_options(node)).await
     }
 
     async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
-        Self::open(node, name, Options::default()).await
+        Self::open(node, name, store_options(node)).await
     }
 
     async fn join(node: &Node, ticket: &Ticket) -> Result<Self, OpenError> {
-        Self::join(node, ticket, Options::default()).await
+        Self::join(node, ticket, store_options(node)).await
     }
 
     async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
@@ -70,7 +70,7 @@ impl SingleGroup for Store {
     type Error = Error;
 
     async fn recover(node: &Node, name: &str) -> Result<Self, OpenError> {
-        Self::recover(node, name, Options::default()).await
+        Self::recover(node, name, store_options(node)).await
     }
 
     fn check_recoverable(&self) -> Result<(), Problem> {

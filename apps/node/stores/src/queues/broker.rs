@@ -9,23 +9,23 @@ use aether_node_api::{
     replication::{ReplicaHealth, kind::Kind},
 };
 use aether_node_frame::replication::{Stopped, Subject};
-use aether_queue::{Broker, Error, OpenError, Options};
+use aether_queue::{Broker, Error, OpenError};
 
-use crate::raft::{self, LocalStatus, RaftApp, SingleGroup};
+use crate::raft::{self, LocalStatus, RaftApp, SingleGroup, config::broker_options};
 
 impl RaftApp for Broker {
     const KIND: &'static Kind = &BROKER;
 
     async fn create(node: &Node, name: &str, voters: u8) -> Result<Self, OpenError> {
-        Self::create(node, name, voters, Options::default()).await
+        Self::create(node, name, voters, broker_options(node)).await
     }
 
     async fn open(node: &Node, name: &str) -> Result<Self, OpenError> {
-        Self::open(node, name, Options::default()).await
+        Self::open(node, name, broker_options(node)).await
     }
 
     async fn join(node: &Node, ticket: &Ticket) -> Result<Self, OpenError> {
-        Self::join(node, ticket, Options::default()).await
+        Self::join(node, ticket, broker_options(node)).await
     }
 
     async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
@@ -63,7 +63,7 @@ impl SingleGroup for Broker {
     type Error = Error;
 
     async fn recover(node: &Node, name: &str) -> Result<Self, OpenError> {
-        Self::recover(node, name, Options::default()).await
+        Self::recover(node, name, broker_options(node)).await
     }
 
     fn local_status(&self) -> Result<LocalStatus, Error> {

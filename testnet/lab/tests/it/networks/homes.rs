@@ -6,6 +6,25 @@ use aether_lab::hosts::{Host, Nat, World};
 
 use super::{Node, Reader, full, missing, public, publish, until, world};
 
+fn share_blob(folder: &Path, ann: &Node, bob: &Node, mebibytes: usize) {
+    let (file, copy) = (folder.join("file"), folder.join("copy"));
+    let content: Vec<u8> = (0..mebibytes << 18).flat_map(|n| (n as u32).to_le_bytes()).collect();
+    fs::write(&file, &content).unwrap();
+    let begun = Instant::now();
+    let id = ann.run(&["blob", "add", file.to_str().unwrap()]);
+    let id = id.split_whitespace().next().expect("a blob has an id");
+    bob.run(&["blob", "get", id, copy.to_str().unwrap()]);
+    assert!(fs::read(&copy).unwrap() == content, "the copy is another");
+    eprintln!("{mebibytes} MiB in {:?}", begun.elapsed());
+}
+
+fn share_space(ann: &Node, bob: &Node) {
+    ann.run(&["space", "create", "notes"]);
+    bob.run(&["space", "join", &ann.run(&["space", "ticket", "notes"])]);
+    ann.run(&["map", "put", "notes", "m", "k", "6"]);
+    until("the space", || (bob.ask(&["map", "get", "notes", "m", "k"])? == 6).then_some(()));
+}
+
 /// Exercises every feature among three nodes behind home routers and one public node.
 fn do_all(folder: &Path, public: &Node, [ann, bob, cleo]: [&Node; 3]) {
     let count = full(1000, 100);
@@ -13,15 +32,7 @@ fn do_all(folder: &Path, public: &Node, [ann, bob, cleo]: [&Node; 3]) {
     publish(ann, "news", "line", count, Duration::ZERO);
     assert_eq!(missing(&reader.finish(), &["line"], count), [""; 0]);
 
-    let (file, copy) = (folder.join("file"), folder.join("copy"));
-    let content: Vec<u8> = (0..full(64, 4) << 18).flat_map(|n| (n as u32).to_le_bytes()).collect();
-    fs::write(&file, &content).unwrap();
-    let begun = Instant::now();
-    let id = ann.run(&["blob", "add", file.to_str().unwrap()]);
-    let id = id.split_whitespace().next().expect("a blob has an id");
-    bob.run(&["blob", "get", id, copy.to_str().unwrap()]);
-    assert!(fs::read(&copy).unwrap() == content, "the copy is another");
-    eprintln!("{} MiB in {:?}", content.len() >> 20, begun.elapsed());
+    share_blob(folder, ann, bob, full(64, 4));
 
     // A node that stores no part of a partitioned map calls a service on the nodes that do.
     ann.run(&["pmap", "create", "stock", "--partitions", "4"]);
@@ -30,10 +41,7 @@ fn do_all(folder: &Path, public: &Node, [ann, bob, cleo]: [&Node; 3]) {
     until("a call", || bob.try_run(&["pmap", "put", "stock", "k", "5"]));
     assert_eq!(bob.run(&["pmap", "get", "stock", "k"]), "5");
 
-    ann.run(&["space", "create", "notes"]);
-    bob.run(&["space", "join", &ann.run(&["space", "ticket", "notes"])]);
-    ann.run(&["map", "put", "notes", "m", "k", "6"]);
-    until("the space", || (bob.ask(&["map", "get", "notes", "m", "k"])? == 6).then_some(()));
+    share_space(ann, bob);
 
     let ticket = ann.run(&["group", "create", "club"]);
     for node in [bob, cleo, public] {
@@ -85,6 +93,34 @@ fn homes_that_nobody_gets_through_to_do_all_by_a_relay() {
     until("a link", || nodes[0].is_relayed(&bob_id));
     do_all(folder, &public, nodes.each_ref());
     assert_eq!(nodes[0].is_relayed(&bob_id), Some(true));
+}
+
+/// Starts a node with a config file, and without a seed.
+fn configured(host: &Host, folder: &Path, name: &str, settings: &str) -> Node {
+    let file = folder.join(name).with_extension("toml");
+    fs::write(&file, settings).unwrap();
+    let args = ["--preset", "internet", "--config", file.to_str().unwrap()];
+    Node::start_with(host, folder, name, args)
+}
+
+#[test]
+fn two_homes_meet_by_a_ticket_at_the_relay_of_another_mesh() {
+    for nat in [Nat::Symmetric, Nat::PortKeeping].into_iter().take(full(2, 1)) {
+        let Some(mut world) = world() else { return };
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let (host, ip) = world.public().unwrap();
+        let relay = configured(&host, folder, "relay", "mesh = 'other'\nrelay.any_mesh = true");
+        let relays = format!("network.relays = ['/ip4/{ip}/udp/4001/quic-v1/p2p/{}']", relay.id());
+        let ann = configured(&world.home(nat).unwrap(), folder, "ann", &relays);
+        let bob = Node::start(&world.home(nat).unwrap(), folder, "bob", None);
+        until("a reservation", || ann.run(&["status"]).contains("p2p-circuit").then_some(()));
+
+        share_space(&ann, &bob);
+        share_blob(folder, &ann, &bob, full(100, 1));
+        let stays_relayed = matches!(nat, Nat::Symmetric);
+        until("the best link", || (bob.is_relayed(&ann.id())? == stays_relayed).then_some(()));
+    }
 }
 
 #[test]

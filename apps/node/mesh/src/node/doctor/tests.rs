@@ -154,3 +154,20 @@ fn a_relay_is_explained_as_far_as_it_can_be() {
     assert_eq!(blocked, "UDP is blocked here; hole punching has not been tried yet");
     assert_eq!(why_relayed(&RelayFacts::default()), "hole punching requires --preset internet");
 }
+
+#[test]
+fn what_limits_transfers_is_named() {
+    let tcp =
+        finding_text("tcp", false, |facts| facts.links.congestion_control = Some("cubic".into()));
+    has(&tcp, &["refuses BBR", "modprobe"]);
+    for (bytes, peers, hinders) in
+        [(128 << 10, 1, true), (128 << 10, 0, false), (1 << 30, 1, false)]
+    {
+        let mut limits = aether_mesh::CircuitLimits::default();
+        limits.bytes = Some(bytes);
+        let relay = (aether_mesh::PeerId::random(), limits, peers);
+        has(&finding_text("relay", hinders, |facts| facts.links.relays.push(relay)), &["iB"]);
+    }
+    let missing = finding_text("relay", true, |facts| facts.links.missing_relays.push("R".into()));
+    has(&missing, &["R has not accepted", "relay.any_mesh"]);
+}

@@ -4,7 +4,7 @@ mod keys;
 mod recovery;
 
 use aether_kv::{
-    Error, Options, ShardedMap,
+    Error, ShardedMap,
     sharded::{Layout, Shard},
 };
 use aether_mesh::access::Role;
@@ -23,7 +23,10 @@ use axum::{
 use futures::future::join_all;
 use utoipa_axum::routes;
 
-use crate::kv::{Api, scan};
+use crate::{
+    kv::{Api, scan},
+    raft::config::store_options,
+};
 
 const TAG: Tag =
     Tag::of_resources("shardmaps", "Linearizable maps whose keys are spread over shards.");
@@ -132,7 +135,7 @@ async fn create(
     let create = {
         let node = api.node().clone();
         let name = name.clone();
-        async move { Ok(ShardedMap::create(&node, &name, layout, Options::default()).await?) }
+        async move { Ok(ShardedMap::create(&node, &name, layout, store_options(&node)).await?) }
     };
     api.maps.create(&name, create).await?;
     describe(&api, &name).await.map(Json)

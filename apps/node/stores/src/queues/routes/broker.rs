@@ -13,7 +13,7 @@ use aether_node_frame::{
     replication::namesakes,
     server::{Binary, download},
 };
-use aether_queue::{Backup, Options, RestoreError};
+use aether_queue::{Backup, RestoreError};
 use axum::{
     Json,
     body::Body,
@@ -26,6 +26,7 @@ use crate::{
     queues::Api,
     raft::{
         Overview, checks,
+        config::broker_options,
         params::{Forcing, Leaving, Replacing, Saving},
     },
 };
@@ -78,7 +79,7 @@ pub(super) async fn create(
             check_first(&node, "--force").await?;
         }
         let broker =
-            aether_queue::Broker::create(&node, DEFAULT_BROKER, members, Options::default())
+            aether_queue::Broker::create(&node, DEFAULT_BROKER, members, broker_options(&node))
                 .await?;
         let _ = broker.wait_for(|status| status.applied > 0).await;
         Ok(broker)
@@ -193,7 +194,7 @@ pub(super) async fn restore(
                 check_first(&node, "--replace").await?;
             }
             let new = (&name[..], members.unwrap_or(3));
-            match aether_queue::Broker::restore(&node, new, backup, Options::default()).await {
+            match aether_queue::Broker::restore(&node, new, backup, broker_options(&node)).await {
                 Ok(broker) => Ok(broker),
                 Err(RestoreError::Open(error)) => Err(error.into()),
                 Err(error) => Err(Problem::busy(error_chain(&error))),

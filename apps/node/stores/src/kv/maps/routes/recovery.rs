@@ -1,6 +1,6 @@
 //! Routes for a sharded map's backup, restore and recovery.
 
-use aether_kv::{Options, ShardedMap, sharded::Backup};
+use aether_kv::{ShardedMap, sharded::Backup};
 use aether_node_api::{
     errors::error_chain,
     kv::maps::{Shardmap, ShardmapRecovery},
@@ -20,6 +20,7 @@ use crate::{
     kv::{Api, routes::read_problem},
     raft::{
         Registry, checks,
+        config::store_options,
         params::{Forcing, Replacing, Saving},
     },
 };
@@ -80,7 +81,7 @@ pub(super) async fn restore(
         let node = api.node().clone();
         let name = name.clone();
         async move {
-            let restoring = ShardedMap::restore(&node, &name, backup, Options::default());
+            let restoring = ShardedMap::restore(&node, &name, backup, store_options(&node));
             Ok(Box::pin(restoring).await?)
         }
     };
