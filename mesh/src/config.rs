@@ -165,7 +165,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_connections: 256,
-            max_connections_per_peer: 4,
+            max_connections_per_peer: 6,
             max_pending: 128,
             target_peers: 16,
             max_memory: None,

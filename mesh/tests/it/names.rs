@@ -165,7 +165,8 @@ async fn nodes_on_one_network_find_their_own_mesh_by_mdns() {
     // Unique names, in case this test runs twice on the same network.
     let (ours, theirs) = (PeerId::random().to_string(), PeerId::random().to_string());
     let start = |mesh: &str, target: usize| {
-        let builder = Node::builder(Preset::Lan).mesh(mesh);
+        // With one transport, each node that is dialed makes one connection.
+        let builder = Node::builder(Preset::Lan).mesh(mesh).listen(["/ip4/0.0.0.0/tcp/0"]);
         builder.configure(|config| config.limits.target_peers = target).spawn()
     };
     // `stranger` belongs to another mesh and has no listeners, so it must dial the two nodes of its

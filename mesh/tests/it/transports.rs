@@ -30,7 +30,7 @@ async fn a_node_on_a_lan_moves_to_tcp() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bulk_data_takes_quic_if_the_tcp_port_does_not_answer() {
+async fn bulk_data_takes_quic_if_the_tcp_port_does_not_answer_and_tcp_is_tried_again() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", silent.local_addr().unwrap().port());
     let seed = builder("no tcp").listen([QUIC]);
@@ -38,6 +38,8 @@ async fn bulk_data_takes_quic_if_the_tcp_port_does_not_answer() {
     let seed = seed.spawn().await.unwrap();
     let _incoming = seed.accept_streams("film").await.unwrap();
     let node = by_quic("no tcp", &seed).await;
-    let _dial = within("the dial", silent.accept()).await.unwrap();
+    let dial = within("the dial", silent.accept()).await.unwrap();
     node.open_bulk_stream(seed.id(), "film").await.unwrap();
+    drop(dial);
+    within("another dial", silent.accept()).await.unwrap();
 }

@@ -32,6 +32,9 @@ impl Network {
                 self.on_established(peer_id, connection_id, &endpoint);
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, cause, .. } => {
+                if cause.is_some() {
+                    self.on_broken(peer_id, connection_id);
+                }
                 let cause = cause.map_or_else(|| "closed".to_owned(), |cause| cause.to_string());
                 tracing::debug!(peer = %peer_id, %connection_id, cause, "connection closed");
                 self.on_closed(peer_id, connection_id);
@@ -333,6 +336,7 @@ impl Network {
             self.dialer.add_address(peer, bare);
         }
         self.on_listen_addresses(peer, &info.listen_addrs);
+        self.test_own_address(&info.observed_addr);
         if is_unsolicited {
             self.on_reached_at(info.observed_addr);
         }

@@ -13,7 +13,11 @@
 
 use std::net::IpAddr;
 
-use libp2p::{core::ConnectedPoint, kad, relay, swarm::DialError};
+use libp2p::{
+    core::ConnectedPoint,
+    kad, relay,
+    swarm::{DialError, FromSwarm, NetworkBehaviour as _, NewExternalAddrCandidate},
+};
 
 use super::*;
 use crate::discovery::{
@@ -76,6 +80,20 @@ impl Network {
         self.dialer.reset_backoff();
         self.relays.reset_backoff();
         self.on_addresses();
+    }
+
+    /// Has AutoNAT test an interface's address that a peer has observed. The swarm gives it only
+    /// those that aren't advertised yet, and a test that never ran would count as failed.
+    pub(super) fn test_own_address(&mut self, observed: &Multiaddr) {
+        let is_observed = |own: &&Multiaddr| {
+            ip(own) == ip(observed)
+                && PathKind::of(own) == PathKind::of(observed)
+                && self.is_routable(own)
+                && !discovery::is_relayed(own)
+        };
+        let Some(own) = self.swarm.listeners().find(is_observed).cloned() else { return };
+        let event = FromSwarm::NewExternalAddrCandidate(NewExternalAddrCandidate { addr: &own });
+        self.swarm.behaviour_mut().autonat_client.on_swarm_event(event);
     }
 
     /// Handles the result of a peer's attempt to reach one of this node's addresses.

@@ -4,6 +4,10 @@ use libp2p::swarm::{DialError, dial_opts::PeerCondition};
 
 use super::*;
 
+/// The time in which AutoNAT starts and ends the first tests on a connection. It never repeats a
+/// test whose connection was closed, and this node would then take itself for unreachable.
+const ADDRESS_TESTS: Duration = Duration::from_secs(20);
+
 impl Network {
     #[tracing::instrument(level = "trace", skip(self))]
     pub(super) fn dial(&mut self) {
@@ -59,7 +63,7 @@ impl Network {
         self.close_duplicates(now);
         self.reset_unsubscribed(now);
         self.upgrade_relayed(now);
-        self.expire_tcp_dials(now);
+        self.maintain_tcp_dials(now);
         self.find_stock_peers(now);
         self.rest_if_crowded(now);
         self.trim(now);
@@ -161,7 +165,9 @@ impl Network {
         let streams = &self.swarm.behaviour().streams;
         let mut surplus = Vec::new();
         for (peer, state) in &self.peers {
-            let settled = |link: &Link| now >= link.since + SETTLE;
+            let settled = |link: &Link| {
+                now >= link.since + if link.tests_addresses { ADDRESS_TESTS } else { SETTLE }
+            };
             if state.connections.len() < 2 || !state.connections.values().all(settled) {
                 continue;
             }

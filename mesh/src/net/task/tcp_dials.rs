@@ -13,8 +13,10 @@ use crate::streams::{OpenRequest, Traffic};
 
 /// How long streams wait for TCP, less a tick: five round trips of 300 ms.
 const MAX_WAIT: Duration = Duration::from_millis(1500);
-/// The pause after a dial that has failed, as it does behind a firewall.
-const RETRY_INTERVAL: Duration = Duration::from_secs(600);
+/// The pause after a failure, which grows fourfold with each further one. The first may be due to
+/// duplicate connections, which are gone by then. Behind a firewall, all dials fail.
+const MIN_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
 const MAX_ADDRESSES: usize = 4;
 /// Maximum streams that wait for one peer. Further ones use QUIC.
 const MAX_WAITING: usize = 64;
@@ -28,6 +30,17 @@ pub(super) struct TcpDial {
     pending: Option<(ConnectionId, Time)>,
     waiting: Vec<OpenRequest>,
     retry_at: Time,
+    backoff: Duration,
+}
+
+impl TcpDial {
+    /// Notes that a dial has failed, or that a connection has broken.
+    fn back_off(&mut self, now: Time) {
+        let is_recent = now < self.retry_at + MAX_BACKOFF;
+        let longer = if is_recent { self.backoff * 4 } else { Duration::ZERO };
+        self.backoff = longer.clamp(MIN_BACKOFF, MAX_BACKOFF);
+        self.retry_at = now + self.backoff;
+    }
 }
 
 impl Link {
@@ -65,15 +78,32 @@ impl Network {
     pub(super) fn on_listen_addresses(&mut self, peer: PeerId, listens: &[Multiaddr]) {
         let Some(state) = self.peers.get_mut(&peer) else { return };
         let links = state.connections.values().filter(|link| link.is_quic() && !link.punched);
-        let hosts: Vec<_> = links.clone().filter_map(|link| discovery::ip(&link.address)).collect();
+        let hosts: Vec<_> = links.filter_map(|link| discovery::ip(&link.address)).collect();
         let is_there = |address: &&Multiaddr| {
             is_tcp(address) && discovery::ip(address).is_some_and(|ip| hosts.contains(&ip))
         };
         state.tcp.addresses =
             listens.iter().filter(is_there).take(MAX_ADDRESSES).cloned().collect();
-        let has_dialed = links.clone().any(|link| link.dialed);
-        if self.config.preset == Preset::Lan && state.linked && has_dialed {
+        self.move_to_tcp(peer);
+    }
+
+    /// With the preset `lan`, dials a member by TCP that this node has dialed by QUIC.
+    fn move_to_tcp(&mut self, peer: PeerId) {
+        let is_dialed = |link: &Link| link.is_quic() && link.dialed && !link.punched;
+        let has_dialed = |state: &Peer| state.linked && state.connections.values().any(is_dialed);
+        if self.config.preset == Preset::Lan && self.peers.get(&peer).is_some_and(has_dialed) {
             self.dial_tcp(peer);
+        }
+    }
+
+    /// Keeps streams on QUIC for a while, after a TCP connection has broken. Some paths let its
+    /// handshake pass, but no large packet.
+    pub(super) fn on_broken(&mut self, peer: PeerId, connection: ConnectionId) {
+        let is_by_tcp = |link: &Link| link.dialed && !link.relayed && !link.is_quic();
+        if let Some(state) = self.peers.get_mut(&peer)
+            && state.connections.get(&connection).is_some_and(is_by_tcp)
+        {
+            state.tcp.back_off(self.clock.now());
         }
     }
 
@@ -84,7 +114,7 @@ impl Network {
         let mut direct = state.connections.values().filter(|link| !link.relayed).peekable();
         let lacks_tcp = direct.peek().is_some() && direct.all(Link::is_quic);
         let dial = &mut state.tcp;
-        let is_resting = now < dial.retry_at.max(self.crowded_until);
+        let is_resting = dial.pending.is_some() || now < dial.retry_at.max(self.crowded_until);
         if !lacks_tcp || is_resting || self.config.preset == Preset::Local {
             return;
         }
@@ -97,10 +127,12 @@ impl Network {
         let options = DialOpts::peer_id(peer).condition(PeerCondition::Always);
         let options = options.addresses(addresses).allocate_new_port().build();
         let connection = options.connection_id();
-        dial.retry_at = now + RETRY_INTERVAL;
         match self.swarm.dial(options) {
             Ok(()) => dial.pending = Some((connection, now + MAX_WAIT)),
-            Err(error) => tracing::debug!(%peer, %error, "failed to dial a peer by TCP"),
+            Err(error) => {
+                tracing::debug!(%peer, %error, "failed to dial a peer by TCP");
+                dial.back_off(now);
+            }
         }
     }
 
@@ -110,16 +142,20 @@ impl Network {
         if state.tcp.pending.take_if(|(pending, _)| *pending == connection).is_none() {
             return;
         }
-        if state.connections.contains_key(&connection) {
-            state.tcp.retry_at = self.clock.now() + SETTLE;
+        match state.connections.contains_key(&connection) {
+            true => state.tcp.retry_at = self.clock.now() + SETTLE,
+            false => state.tcp.back_off(self.clock.now()),
         }
         for request in state.tcp.waiting.drain(..) {
             self.swarm.behaviour_mut().streams.open(peer, Vec::new(), request);
         }
     }
 
-    /// Opens the streams that have waited long enough.
-    pub(super) fn expire_tcp_dials(&mut self, now: Time) {
+    /// Opens the streams that have waited long enough, and repeats the dials that have failed.
+    pub(super) fn maintain_tcp_dials(&mut self, now: Time) {
+        for peer in self.peers.keys().copied().collect::<Vec<_>>() {
+            self.move_to_tcp(peer);
+        }
         for (peer, state) in &mut self.peers {
             if state.tcp.pending.is_some_and(|(_, until)| now >= until) {
                 for request in state.tcp.waiting.drain(..) {

@@ -61,6 +61,18 @@ fn a_public_host_behind_a_closed_firewall_gets_a_relay() {
 }
 
 #[test]
+#[ignore = "takes a minute: testnet/nightly.sh networks"]
+fn a_public_host_that_nobody_dials_stays_public() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (_public, seed) = public(&mut world, folder.path());
+    let open = Node::start(&world.public().unwrap().0, folder.path(), "open", Some(&seed));
+    // An address that hasn't passed a test by then counts as blocked.
+    std::thread::sleep(Duration::from_secs(55));
+    assert!(!open.run(&["status"]).contains("p2p-circuit"));
+}
+
+#[test]
 fn hosts_without_a_kind_of_address_in_common_talk_by_one_that_has_both() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
