@@ -24,6 +24,7 @@ pub(crate) mod simulated;
 mod tcp_first;
 mod tcp_options;
 mod throttle;
+mod unsent;
 
 use std::{io, time::Duration};
 
@@ -42,6 +43,7 @@ pub use self::tcp_options::tcp_congestion_control;
 use self::{
     close_timeout::CloseTimeout, delay::Delay, end_streams::EndStreams, multiplexer::Yamux,
     peer_check::PeerCheck, reloading_dns::ReloadingDns, security::Security, tcp_first::TcpFirst,
+    unsent::LimitedSocket,
 };
 pub(crate) use self::{hearing::Hearing, peer_check::WrongPeer};
 use crate::{
@@ -73,9 +75,10 @@ pub(crate) fn build(
     registry: &mut Registry,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, io::Error> {
     let noise = noise::Config::new(key).map_err(io::Error::other)?;
+    let for_bulk = config.preset.is_internet();
     let tcp = || {
         let sockets = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-        sockets.map(|socket, _| tcp_options::apply(socket))
+        sockets.map(move |socket, _| LimitedSocket::new(tcp_options::apply(socket), for_bulk))
     };
     let web = websocket::Config::new(ReloadingDns::new(tcp(), dns.clone()))
         .upgrade(Version::V1)

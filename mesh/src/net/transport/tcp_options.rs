@@ -25,6 +25,17 @@ pub(super) fn apply(stream: TcpStream) -> TcpStream {
     stream
 }
 
+/// Sets the unsent bytes at which a socket takes no more.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(super) fn limit_unsent(stream: &TcpStream, bytes: usize) {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = socket2::SockRef::from(&stream.0)
+        .set_tcp_notsent_lowat(u32::try_from(bytes).unwrap_or(u32::MAX))
+    {
+        tracing::debug!(%error, "failed to limit a TCP connection's unsent bytes");
+    }
+}
+
 #[cfg(target_os = "linux")]
 mod linux {
     use std::{io, time::Duration};
@@ -35,15 +46,10 @@ mod linux {
     /// Retransmissions back off, so after an outage a new connection works sooner than the old.
     const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
 
-    /// The unsent bytes at which a socket takes no more. Streams take turns in the multiplexer, but
-    /// what a socket holds is sent in order, and by default that can be megabytes.
-    const MAX_UNSENT: u32 = 16 * 1024;
-
     pub(super) fn apply(stream: &super::TcpStream) -> io::Result<()> {
         let socket = SockRef::from(&stream.0);
         socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
         if !stream.0.peer_addr()?.ip().is_loopback() {
-            socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
             prefer_bbr(&socket)?;
         }
         Ok(())
