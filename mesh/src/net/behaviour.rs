@@ -130,7 +130,8 @@ impl Behaviour {
                     .iter()
                     .map(|version| (link_protocol(&mesh, *version), ProtocolSupport::Full)),
                 request_response::Config::default()
-                    .with_request_timeout(Duration::from_secs(5))
+                    // The largest frame takes this long at 100 kbit/s.
+                    .with_request_timeout(Duration::from_secs(20))
                     .with_max_concurrent_streams(64),
             ),
             link_stream: link::stream::Behaviour::new(link_stream_protocol(&mesh)),

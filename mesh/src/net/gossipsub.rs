@@ -80,7 +80,7 @@ pub(crate) fn behaviour(
         .max_transmit_size(MAX_TRANSMIT)
         .max_control_messages_sent(700)
         .connection_handler_queue_len(256)
-        .publish_queue_duration(Duration::from_secs(5))
+        .publish_queue_duration(Duration::from_secs(30))
         .forward_queue_duration(Duration::from_secs(2))
         .mesh_n(MESH_DEGREE)
         .mesh_n_high(MESH_DEGREE)

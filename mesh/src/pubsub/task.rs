@@ -397,9 +397,11 @@ impl TopicsDriver {
                 Frame::Roster(_) | Frame::Services(_) | Frame::Access(_) | Frame::Blobs(_) => {}
             },
             TopicsEvent::Neighbour { topic, peer } => {
+                self.outbox.set_reporting(&topic, peer, true);
                 self.drive_inbox(inbox::Input::Neighbour { topic, peer });
             }
             TopicsEvent::NotNeighbour { topic, peer } => {
+                self.outbox.set_reporting(&topic, peer, false);
                 self.drive_inbox(inbox::Input::NotNeighbour { topic, peer });
             }
             TopicsEvent::Left { peer } => {

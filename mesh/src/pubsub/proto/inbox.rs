@@ -16,7 +16,8 @@
 //!    `ask_interval`. Each response immediately triggers a request for the next range. If a gap is
 //!    too long for one response and the neighbour has evicted the requested envelopes, the
 //!    neighbour replies with the first envelope that it still has. After `give_up` without progress
-//!    the gap is skipped, and the subscriber is told how many messages it missed.
+//!    the gap is skipped, and the subscriber is told how many messages it missed. All these times
+//!    grow with the stream's lag on slow links, where what is missing is mostly on its way.
 //! 4. **Tips.** A *tip* is a node's position in a stream. Every `tips_interval`, a random neighbour
 //!    is sent the tips of all recently active streams as of one interval ago, and requests the
 //!    envelopes that it is missing. A new neighbour is sent the tips immediately. A lost last
@@ -49,6 +50,7 @@
 mod clocks;
 mod evicted;
 mod forward_queue;
+mod lag;
 mod recent;
 mod repair;
 mod reports;
@@ -286,6 +288,7 @@ impl Inbox {
         let early = match origin {
             Origin::Gossip { .. } => {
                 stream.on_gossip(envelope.number, ahead);
+                stream.lag.on_arrival(now, difference(self.wall, envelope.time));
                 false
             }
             Origin::Link { .. } => {

@@ -5,7 +5,7 @@
 //! 1. **Coalescing** (Nagle's algorithm with a timer): messages of one topic share an envelope
 //!    until it holds `max_batch` bytes or its oldest message has waited `linger`. The envelope is
 //!    then *sealed*: signed and sent. An express message is sealed immediately, together with those
-//!    queued before it.
+//!    queued before it. So is a message that follows the one before after twenty times `linger`.
 //! 2. **Order**: a topic's messages are sent in publication order. Envelopes and messages are each
 //!    numbered from 1, without gaps.
 //! 3. **Readers**: no envelope is sent while no neighbour subscribes to the topic.
@@ -14,7 +14,8 @@
 //! 5. **Pacing**: a topic has at most `window` bytes in flight that its slowest active reader
 //!    hasn't acknowledged. A reader that acknowledges nothing for the duration `stall` while data
 //!    is in flight is ignored until it makes progress again. If all readers stall, one `window` is
-//!    sent per `stall` period, so that readers on a busy machine lose nothing.
+//!    sent per `stall` period, so that readers on a busy machine lose nothing. On slow links the
+//!    window is smaller, about a second's worth, and `stall` longer.
 //! 6. **Numbering**: a reopened topic continues its sequence numbers, since readers would treat a
 //!    reused number as a duplicate.
 //! 7. **Bounds**: the driver charges messages to a per-topic byte budget, and releases them on
@@ -22,6 +23,8 @@
 //!
 //! Invariant: for every topic, `sealed + dropped + waiting = published`, and waiting messages come
 //! after all sealed or dropped ones.
+
+mod pacing;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -31,6 +34,7 @@ use std::{
 use aether_core::{Protocol, PublicKey, Time};
 use bytes::Bytes;
 
+use self::pacing::Pacing;
 use super::envelope::MAX_PAYLOAD;
 use crate::common::proto::gossip::TopicId;
 
@@ -134,6 +138,9 @@ pub enum Output {
     },
 }
 
+/// The pause, in multiples of `linger`, after which a message isn't expected to have company.
+const QUIET: u32 = 20;
+
 /// Maximum closed topics whose positions are tracked individually.
 const MAX_CLOSED: usize = 4096;
 
@@ -186,25 +193,13 @@ struct Topic {
     readers: usize,
     /// Number of waiting messages up to and including the last express one.
     urgent: usize,
+    published_at: Option<Time>,
     waiting: VecDeque<(Time, Bytes)>,
     waiting_bytes: usize,
     deficit: usize,
     next_number: u64,
     next_message: u64,
-    /// Sequence number and size of each sent envelope that the slowest active reader hasn't
-    /// acknowledged.
-    in_flight: VecDeque<(u64, usize)>,
-    in_flight_bytes: usize,
-    progress: BTreeMap<PublicKey, ReaderProgress>,
-    /// Time at which the window was last released because all readers had stalled.
-    released_at: Time,
-}
-
-#[derive(Debug)]
-struct ReaderProgress {
-    next: u64,
-    moved: Time,
-    stalled: bool,
+    pacing: Pacing,
 }
 
 impl Outbox {
@@ -239,14 +234,13 @@ impl Outbox {
 
     /// Returns a topic's bytes in flight that its slowest active reader hasn't acknowledged.
     pub fn on_the_way_bytes(&self, topic: &TopicId) -> usize {
-        self.topics.get(topic).map_or(0, |topic| topic.in_flight_bytes)
+        self.topics.get(topic).map_or(0, |topic| topic.pacing.in_flight_bytes)
     }
 
     /// Whether every subscribed neighbour has acknowledged all envelopes sent on a topic.
     pub fn is_acknowledged(&self, topic: &TopicId) -> bool {
         self.topics.get(topic).is_none_or(|topic| {
-            let current = topic.progress.values().filter(|reader| reader.next == topic.next_number);
-            topic.next_number == 1 || current.count() >= topic.readers
+            topic.next_number == 1 || topic.pacing.readers_at(topic.next_number) >= topic.readers
         })
     }
 
@@ -282,7 +276,8 @@ impl Outbox {
         }
         topic.waiting_bytes += message.len();
         topic.waiting.push_back((self.now, message));
-        if express {
+        let pause = topic.published_at.replace(self.now).map(|last| self.now.since(last));
+        if express || pause.is_some_and(|pause| pause / QUIET >= self.config.linger) {
             topic.urgent = topic.waiting.len();
         }
     }
@@ -310,37 +305,18 @@ impl Outbox {
     }
 
     fn on_progress(&mut self, topic_id: &TopicId, peer: PublicKey, next: u64) {
-        let now = self.now;
         let Some(topic) = self.topics.get_mut(topic_id) else { return };
         // A reader can't acknowledge an envelope that hasn't been sent yet.
-        let next = next.min(topic.next_number);
-        let reader = topic.progress.entry(peer).or_insert(ReaderProgress {
-            next: 0,
-            moved: now,
-            stalled: false,
-        });
-        if next > reader.next {
-            *reader = ReaderProgress { next, moved: now, stalled: false };
-        }
-        topic.settle();
+        topic.pacing.on_progress(self.now, peer, next.min(topic.next_number));
     }
 
-    fn mark_stalled(&mut self) {
-        for topic in self.topics.values_mut() {
-            let oldest = topic.in_flight.front().map(|(number, _)| *number);
-            for reader in topic.progress.values_mut() {
-                let behind = oldest.is_some_and(|oldest| reader.next <= oldest);
-                if behind && self.now >= reader.moved + self.config.stall {
-                    reader.stalled = true;
-                } else if !behind {
-                    reader.moved = self.now;
-                }
-            }
-            if topic.all_stalled() && self.now >= topic.released_at + self.config.stall {
-                topic.in_flight.clear();
-                (topic.in_flight_bytes, topic.released_at) = (0, self.now);
-            }
-            topic.settle();
+    /// Notes whether a peer is a reader that reports its progress. Without this, a topic's first
+    /// burst is sent whole before any report has arrived.
+    pub fn set_reporting(&mut self, topic: &TopicId, peer: PublicKey, is_reporting: bool) {
+        match self.topics.get_mut(topic) {
+            Some(topic) if is_reporting => topic.pacing.expect(self.now, peer),
+            Some(topic) => topic.pacing.remove(self.now, &peer),
+            None => {}
         }
     }
 }
@@ -350,21 +326,14 @@ impl Topic {
         Self {
             readers: 0,
             urgent: 0,
+            published_at: None,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             deficit: 0,
             next_number: position.number,
             next_message: position.message,
-            in_flight: VecDeque::new(),
-            in_flight_bytes: 0,
-            progress: BTreeMap::new(),
-            released_at: Time::ZERO,
+            pacing: Pacing::default(),
         }
-    }
-
-    /// Whether there are tracked readers and all of them have stalled.
-    fn all_stalled(&self) -> bool {
-        !self.progress.is_empty() && self.progress.values().all(|reader| reader.stalled)
     }
 
     /// Whether the rules on coalescing, readers and pacing (1, 3 and 5) allow sending an envelope
@@ -373,11 +342,7 @@ impl Topic {
         let Some((oldest, _)) = self.waiting.front() else { return false };
         let full = self.waiting_bytes >= config.max_batch;
         let due = self.urgent > 0 || full || now >= *oldest + config.linger;
-        due && self.readers > 0 && !self.is_window_full(config)
-    }
-
-    fn is_window_full(&self, config: &Config) -> bool {
-        !self.progress.is_empty() && self.in_flight_bytes >= config.window
+        due && self.readers > 0 && !self.pacing.is_window_full(config)
     }
 
     fn seal(&mut self, topic: TopicId, now: Time, config: &Config) -> Option<Output> {
@@ -404,49 +369,17 @@ impl Topic {
         self.next_number += 1;
         self.next_message += count;
         self.deficit = self.deficit.saturating_sub(payload.len());
-        // For readers that were caught up, the stall timer starts now.
-        for reader in self.progress.values_mut().filter(|reader| reader.next == number) {
-            reader.moved = now;
-        }
-        self.in_flight.push_back((number, payload.len()));
-        self.in_flight_bytes += payload.len();
-        self.settle();
+        self.pacing.on_sent(now, number, payload.len());
         Some(Output::Seal { topic, number, first, count, payload })
-    }
-
-    /// Removes from the window the envelopes that the slowest active reader has acknowledged, or
-    /// all envelopes if no reader is tracked.
-    fn settle(&mut self) {
-        if self.all_stalled() {
-            return;
-        }
-        let slowest =
-            self.progress.values().filter(|reader| !reader.stalled).map(|reader| reader.next).min();
-        let settled = slowest.unwrap_or(u64::MAX);
-        while let Some((number, bytes)) = self.in_flight.front().copied() {
-            if number >= settled {
-                break;
-            }
-            self.in_flight.pop_front();
-            self.in_flight_bytes -= bytes;
-        }
     }
 
     fn timeout(&self, config: &Config) -> Option<Time> {
         let linger = self
             .waiting
             .front()
-            .filter(|_| self.readers > 0 && !self.is_window_full(config))
+            .filter(|_| self.readers > 0 && !self.pacing.is_window_full(config))
             .map(|(oldest, _)| if self.urgent > 0 { *oldest } else { *oldest + config.linger });
-        let moving = self.progress.values().filter(|reader| !reader.stalled);
-        let released = self.all_stalled().then_some(self.released_at);
-        let stall = moving
-            .map(|reader| reader.moved)
-            .chain(released)
-            .filter(|_| !self.in_flight.is_empty())
-            .map(|since| since + config.stall)
-            .min();
-        linger.into_iter().chain(stall).min()
+        linger.into_iter().chain(self.pacing.timeout(config)).min()
     }
 }
 
@@ -479,12 +412,15 @@ impl Protocol for Outbox {
             Input::Progress { topic, peer, next } => self.on_progress(&topic, peer, next),
             Input::Left { peer } => {
                 for topic in self.topics.values_mut() {
-                    topic.progress.remove(&peer);
-                    topic.settle();
+                    topic.pacing.remove(self.now, &peer);
                 }
             }
             Input::Handed { .. } => self.handing = self.handing.saturating_sub(1),
-            Input::Timeout => self.mark_stalled(),
+            Input::Timeout => {
+                for topic in self.topics.values_mut() {
+                    topic.pacing.on_timeout(self.now, &self.config);
+                }
+            }
         }
         self.seal();
     }

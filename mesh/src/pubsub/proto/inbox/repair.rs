@@ -26,6 +26,9 @@ impl Inbox {
                 Some(stream) if stream.incarnation > tip.incarnation => continue,
                 Some(stream) if stream.incarnation == tip.incarnation => {
                     stream.claim(tip.next);
+                    if self.now < stream.active + 2 * stream.lag.get() {
+                        continue;
+                    }
                     stream.missing(tip.next, MAX_ENTRIES)
                 }
                 // The stream is unknown, so request its latest envelopes. The response is verified
@@ -90,7 +93,7 @@ impl Inbox {
             let (now, config) = (self.now, &self.config);
             let Some(topic) = self.topics.get_mut(&topic_id) else { return };
             let Some(stream) = topic.streams.get_mut(&author) else { continue };
-            if now >= stream.gap_since() + config.give_up {
+            if now >= stream.skip_at(config.give_up) {
                 self.skip_gap(topic_id, author);
                 continue;
             }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use aether_core::{PublicKey, Time};
 
+use super::lag::Lag;
 use crate::{link::proto::Tip, pubsub::proto::envelope::Envelope};
 
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub(super) struct Stream {
     pub(super) aged: u64,
     /// Time of the stream's last activity.
     pub(super) active: Time,
+    pub(super) lag: Lag,
     /// The lowest sequence number received by gossip, as opposed to repair.
     live: Option<u64>,
     /// Milliseconds by which the author's clock is ahead of ours, if it is skewed.
@@ -65,6 +67,7 @@ impl Stream {
             next: if young { 1 } else { envelope.number },
             aged: 1,
             active: now,
+            lag: Lag::default(),
             live: None,
             ahead: 0,
             next_message: None,
@@ -158,12 +161,13 @@ impl Stream {
         self.gap.request_at = now + wait;
     }
 
-    pub(super) fn gap_since(&self) -> Time {
-        self.gap.since
+    /// Returns the time at which the gap is skipped. That leaves time for a few requests.
+    pub(super) fn skip_at(&self, give_up: Duration) -> Time {
+        self.gap.since + give_up + 8 * self.lag.get()
     }
 
     pub(super) fn request_at(&self) -> Time {
-        self.gap.request_at
+        self.gap.request_at + self.lag.get()
     }
 
     /// Builds the next repair request: at most `max` missing sequence numbers, and the preferred

@@ -90,7 +90,7 @@ impl Topic {
 
     pub(super) fn timeout(&self, config: &Config) -> Option<Time> {
         let gaps = self.gaps.iter().filter_map(|author| self.streams.get(author));
-        let gaps = gaps.map(|stream| stream.request_at().min(stream.gap_since() + config.give_up));
+        let gaps = gaps.map(|stream| stream.request_at().min(stream.skip_at(config.give_up)));
         let tips = Some(self.tips_at).filter(|_| !self.streams.is_empty());
         gaps.chain(self.reports.due()).chain(tips).min()
     }

@@ -77,6 +77,19 @@ fn a_topic_is_acknowledged_once_every_reader_has_the_last_envelope() {
 }
 
 #[test]
+fn a_message_after_a_pause_does_not_linger() {
+    for (pause, sealed) in [(19, 0), (20, 1)] {
+        let mut fixture = Fixture::open(Config::default(), false);
+        fixture.publish(1, 10);
+        fixture.after(Duration::from_millis(pause));
+        fixture.take();
+        fixture.publish(1, 10);
+        fixture.publish(1, 10);
+        assert_eq!(fixture.take().len(), sealed);
+    }
+}
+
+#[test]
 fn messages_share_an_envelope_until_the_linger_ends() {
     let mut fixture = Fixture::open(Config::default(), false);
     fixture.publish(1, 10);
@@ -207,6 +220,24 @@ fn paced() -> Fixture {
     }
     fixture.take();
     fixture
+}
+
+#[test]
+fn a_burst_keeps_any_link_busy_and_its_queue_bounded() {
+    const ENVELOPES: u64 = 200;
+    for millis in [10, 100, 400, 700, 3000] {
+        let mut fixture = Fixture::open(Config { max_handing: 1000, ..Config::default() }, false);
+        fixture.outbox.set_reporting(&topic(1), peer(1), true);
+        (0..ENVELOPES).for_each(|_| fixture.publish(1, 32 * 1024));
+        let mut sent = 0;
+        // The link carries an envelope in `millis`.
+        for carried in 1..=ENVELOPES {
+            (0..millis / 10).for_each(|_| fixture.after(Duration::from_millis(10)));
+            sent += fixture.take().len() as u64;
+            assert!((carried..carried + 24).contains(&sent), "{sent}, {carried} at {millis} ms");
+            fixture.handle(Input::Progress { topic: topic(1), peer: peer(1), next: carried + 1 });
+        }
+    }
 }
 
 #[test]

@@ -297,3 +297,19 @@ fn an_answer_fits_into_a_frame() {
         }
     }
 }
+
+#[test]
+fn what_may_still_be_on_a_slow_link_is_neither_asked_for_nor_skipped() {
+    let mut fixture = Fixture::with_neighbours(Config::default());
+    fixture.gossip(ALICE, &envelope(AUTHOR, 1));
+    fixture.pass_ms(3000);
+    fixture.wall += 3000;
+    fixture.gossip(ALICE, &envelope(AUTHOR, 3));
+    fixture.pass_ms(2000);
+    fixture.tips(BOB, vec![tip(AUTHOR, INCARNATION, 9)]);
+    assert_eq!(fixture.wants(), []);
+    fixture.pass_ms(8000);
+    assert_eq!(fixture.wants().len(), 3);
+    fixture.gossip(BOB, &envelope(AUTHOR, 2));
+    assert_eq!(fixture.delivered(), [(1, 0), (2, 0), (3, 0)]);
+}
