@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_core::{MeshId, SecretKey};
 use aether_store::Store;
-use libp2p::{Multiaddr, PeerId};
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use tokio::sync::{broadcast, mpsc};
 
 pub use self::{
@@ -264,6 +264,21 @@ impl Node {
     /// Returns this node's advertised addresses, with its peer id. Peers can use them as seeds.
     pub async fn addresses(&self) -> Result<Vec<Multiaddr>, Closed> {
         Ok(self.status().await?.addresses)
+    }
+
+    /// Returns the addresses to put in a ticket: the [advertised ones](Self::addresses), and the
+    /// ways through configured relays that haven't accepted this node yet, or are down for now.
+    pub async fn ticket_addresses(&self) -> Result<Vec<Multiaddr>, Closed> {
+        let mut addresses = self.addresses().await?;
+        for relay in &self.config().relays {
+            let way = relay.clone().with(Protocol::P2pCircuit).with(Protocol::P2p(self.id()));
+            let is_by_relay =
+                |known: &Multiaddr| known.iter().any(|part| Some(part) == relay.iter().last());
+            if !addresses.iter().any(is_by_relay) {
+                addresses.push(way);
+            }
+        }
+        Ok(addresses)
     }
 
     /// Returns the current addresses and connections.

@@ -108,7 +108,7 @@ impl fmt::Display for Ticket {
 
 /// Returns this node's addresses and those of a few other nodes.
 pub(crate) async fn seeds_of(node: &Node) -> Result<Vec<Multiaddr>, Closed> {
-    let mut seeds = node.addresses().await?;
+    let mut seeds = node.ticket_addresses().await?;
     let others = node.members().await?.into_iter();
     let others = others.filter_map(|it| it.addresses.into_iter().next()?.with_p2p(it.peer).ok());
     seeds.extend(others.take(MAX_OTHER_SEEDS));

@@ -64,7 +64,7 @@ impl Space {
     /// # Errors
     /// The node has stopped.
     pub async fn ticket(&self) -> Result<Ticket, OpenError> {
-        let addresses = self.driver.node.addresses().await.map_err(|_| OpenError::Closed)?;
+        let addresses = self.driver.node.ticket_addresses().await.map_err(|_| OpenError::Closed)?;
         let ticket = Ticket::new(self.opened.genesis.clone(), addresses);
         Ok(ticket.of_mesh(&self.driver.node.config().genesis))
     }

@@ -68,3 +68,14 @@ async fn guests_leave_room_for_the_relays_own_mesh() {
     let _member = builder("the relay's").seed(&address).spawn().await.unwrap();
     until("the member", || async { relay.members().await.unwrap().len() == 1 }).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ticket_has_the_way_through_a_relay_whether_or_not_that_has_accepted_the_node() {
+    let (relay, address) = relay(|_| ()).await;
+    let node = hidden("tickets", &address).await;
+    let accepted = node.addresses().await.unwrap();
+    assert_eq!(node.ticket_addresses().await.unwrap(), accepted);
+    relay.shutdown().await;
+    until("the relay's loss", || async { node.addresses().await.unwrap().is_empty() }).await;
+    assert_eq!(node.ticket_addresses().await.unwrap(), accepted);
+}

@@ -177,7 +177,7 @@ impl Edge {
             self.put_partner(name, Some(secret)).await?;
         }
         let node = &self.inner.node;
-        let seeds = node.addresses().await?.into_iter().take(MAX_SEEDS).collect();
+        let seeds = node.ticket_addresses().await?.into_iter().take(MAX_SEEDS).collect();
         let site = self.inner.service.trim_start_matches("cdn.").to_owned();
         let mesh = node.mesh().short();
         Ok(PartnerTicket { site, name: name.to_owned(), secret, mesh, seeds })

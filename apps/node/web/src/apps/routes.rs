@@ -219,7 +219,13 @@ async fn publish(
         name,
         files: *files.as_bytes(),
         mesh: *node.mesh().as_hash().as_bytes(),
-        seeds: node.addresses().await?.iter().take(MAX_SEEDS).map(ToString::to_string).collect(),
+        seeds: node
+            .ticket_addresses()
+            .await?
+            .iter()
+            .take(MAX_SEEDS)
+            .map(ToString::to_string)
+            .collect(),
         offers,
     };
     Ok(Json(AppTicket { ticket: ticket.sign(node.secret_key()), name: None, _non_exhaustive: () }))
