@@ -9,15 +9,13 @@ use aether_mesh::{
     Closed, Node, memory,
     traces::{Span, SpanKind},
 };
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::timeout_at,
-};
+use tokio::sync::{mpsc, oneshot};
 
 use super::{
     concerns::Concern,
     error::OpenError,
     host::{self, Admin, GroupRequest, Opened, Request, Target},
+    links::Transfers,
     proto::Config,
     published::{Snapshot, Status},
     storage::{KEYSPACES, Storage},
@@ -44,6 +42,8 @@ pub struct Options {
     /// `max_retain` is at most an eighth of the process's [memory](memory::limit).
     pub raft: Config,
     /// The time after which a call fails with [`SubmitError::Expired`]. Default: 30 seconds.
+    /// While the group has a leader and large commands are crossing this node's links, a call waits
+    /// up to twenty times as long.
     pub timeout: Duration,
     /// The maximum bytes of pending commands on this member. Default: 64 MiB, and at most a
     /// sixteenth of the process's memory.
@@ -84,6 +84,7 @@ pub struct RaftGroup<S> {
     requests: mpsc::Sender<Request>,
     pub(super) opened: Opened,
     timeout: Duration,
+    transfers: Arc<Transfers>,
 }
 
 impl<S> Clone for RaftGroup<S> {
@@ -94,6 +95,7 @@ impl<S> Clone for RaftGroup<S> {
             requests: self.requests.clone(),
             opened: self.opened.clone(),
             timeout: self.timeout,
+            transfers: Arc::clone(&self.transfers),
         }
     }
 }
@@ -299,7 +301,14 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         let erased = Arc::clone(&machine);
         let opened = admin(node, |reply| Admin::Open(target, (erased, options, reply))).await??;
         let (requests, timeout) = (host::of(node).await?, options.timeout);
-        Ok(Self { node: node.clone(), machine, requests, opened, timeout })
+        Ok(Self {
+            node: node.clone(),
+            machine,
+            requests,
+            opened,
+            timeout,
+            transfers: Transfers::of(node),
+        })
     }
 
     /// Submits a command, and waits until it is committed and applied on this member.
@@ -345,14 +354,16 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         let mut span = Span::child(SpanKind::Client, "raft submit");
         span.set("aether.group", self.name());
         let (reply, answer) = oneshot::channel();
-        let deadline = tokio::time::sleep(self.timeout).deadline();
-        let sent = timeout_at(deadline, self.send(GroupRequest::Submit(bytes, reply))).await;
+        let deadline = self.transfers.deadline(self.timeout);
+        let sending = self.send(GroupRequest::Submit(bytes, reply));
+        let sent = deadline.wait(sending, || self.lacks_leader()).await;
         sent.unwrap_or(Err(SubmitError::Expired)).inspect_err(|error| span.fail(error))?;
         Ok(async move {
-            let applied = span.finish(match timeout_at(deadline, answer).await {
-                Ok(answer) => answer.unwrap_or_else(|_| Err(self.stop_reason())),
-                Err(_) => Err(SubmitError::Expired),
-            })?;
+            let applied =
+                span.finish(match deadline.wait(answer, || self.lacks_leader()).await {
+                    Some(answer) => answer.unwrap_or_else(|_| Err(self.stop_reason())),
+                    None => Err(SubmitError::Expired),
+                })?;
             let Applied { height, block, index, place, reply } = applied;
             let reply =
                 *reply.downcast().expect("the reply type matches the handle's state machine");
@@ -499,6 +510,16 @@ impl<S> RaftGroup<S> {
             self.send(request(reply)).await?;
             answer.await.map_err(|_| self.stop_reason())
         };
-        tokio::time::timeout(self.timeout, call).await.unwrap_or(Err(SubmitError::Expired))
+        self.within(self.timeout, call).await.unwrap_or(Err(SubmitError::Expired))
+    }
+
+    /// Waits for work on this group, or returns `None` after a timeout. Like [`Options::timeout`],
+    /// that begins again while large commands are crossing a slow link.
+    pub async fn within<T>(&self, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+        self.transfers.deadline(timeout).wait(work, || self.lacks_leader()).await
+    }
+
+    fn lacks_leader(&self) -> bool {
+        self.opened.published.borrow().status.leader.is_none()
     }
 }

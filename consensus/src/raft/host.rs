@@ -40,7 +40,7 @@ use super::{
     error::OpenError,
     inquiry,
     journal::Journal,
-    links::{self, Envelope, Event, Frame, Greeting, Links},
+    links::{self, Event, Frame, Greeting, Links},
     metrics::Families,
     proposals::Reply,
     proto::{Input, ReplicaId, twins::Twins},
@@ -129,6 +129,7 @@ struct Host {
 /// The streams that other nodes open.
 struct Streams {
     links: Incoming,
+    large: Incoming,
     fetchers: Incoming,
     askers: Incoming,
 }
@@ -149,6 +150,7 @@ pub(super) fn of(node: &Node) -> BoxFuture<'_, Result<mpsc::Sender<Request>, Ope
         // other streams but not inquiries.
         let streams = Streams {
             askers: accept(inquiry::STREAM).await?,
+            large: accept(links::LARGE_STREAM).await?,
             links: accept(links::STREAM).await?,
             fetchers: accept(transfer::STREAM).await?,
         };
@@ -229,7 +231,7 @@ impl Host {
         mut self,
         mut requests: mpsc::Receiver<Request>,
         mut events: mpsc::Receiver<Event>,
-        Streams { mut links, mut fetchers, mut askers }: Streams,
+        Streams { mut links, mut large, mut fetchers, mut askers }: Streams,
     ) {
         let (node, mut stop_at) = (self.node.clone(), None);
         let mut stopping = std::pin::pin!(node.stopping());
@@ -257,6 +259,7 @@ impl Host {
                 Some(stream) = links.next() => {
                     self.io.links.accept(stream, |peer| self.witness.greeting(peer));
                 }
+                Some(stream) = large.next() => self.io.links.accept_large(stream),
                 Some(stream) = fetchers.next() => {
                     while served.try_join_next().is_some() {}
                     if served.len() < MAX_SERVED {
@@ -338,21 +341,21 @@ impl Host {
                     let _ = proceed.send(());
                 }
             }
-            Event::Frame { peer, greeting, bytes, .. } => {
+            Event::Frame { peer, greeting, frame, .. } => {
                 self.io.links.on_greeting(&peer, greeting.nonce, false);
-                self.on_frame(peer, &greeting, Frame::decode(&bytes));
+                self.on_frame(peer, &greeting, frame);
             }
         }
     }
 
     fn on_frame(&mut self, peer: PublicKey, greeting: &Greeting, frame: Frame) {
-        let Frame { mut mark, envelopes, sent } = frame;
+        let Frame { mut mark, envelopes, sent, awaits_large } = frame;
         let now = self.clock.now();
         if let Some(sent) = sent {
-            self.io.links.on_frame(now, &peer, sent);
+            self.io.links.on_frame(now, &peer, sent, awaits_large);
         }
-        for Envelope { group, from, to, message } in envelopes {
-            let Some(slot) = self.slots.get(&group).copied() else { continue };
+        for envelope in envelopes {
+            let Some(slot) = self.slots.get(&envelope.group).copied() else { continue };
             // Trust and store a peer's mark only if the peer knows a group's secret.
             if let Some(mark) = mark.take() {
                 if !self.check_greeting(&peer, greeting) {
@@ -361,8 +364,8 @@ impl Host {
                 self.witness.observe(peer, mark);
             }
             let Some(replica) = self.replicas.get_mut(&slot) else { continue };
-            if to == 0 || to == replica.raft.id().incarnation {
-                let from = ReplicaId { node: peer, incarnation: from };
+            let from = ReplicaId { node: peer, incarnation: envelope.from };
+            if let Some(message) = replica.unpack(envelope) {
                 replica.on_message(now, from, sent, message);
                 self.dirty.insert(slot);
             }

@@ -1,11 +1,13 @@
-//! Links between nodes, shared by all their Raft groups: one stream in each direction.
+//! Links between nodes, shared by all their Raft groups: one in each direction.
 //!
-//! Each end first sends a greeting: the nonce of its current run (8), and the latest [`Mark`] that
-//! it has seen from the other end, if any. After that, only the node that opened the stream sends.
-//! Each frame has the sender's [`Mark`] and a series of envelopes. An envelope has the group's
-//! secret (16), the incarnations of sender and recipient (8 each; 0 is any recipient), and a
-//! [`Message`]. The frame ends with the sender's monotonic time in microseconds (8). Earlier
-//! releases neither send nor read that.
+//! A link has a main stream, and a second one for large messages, which is bulk data to the mesh.
+//! It delivers each group's messages in order, but for those that the [`backlog`] lets overtake.
+
+mod backlog;
+mod frame;
+mod receiving;
+mod sending;
+mod transfers;
 
 use std::{
     collections::BTreeMap,
@@ -16,106 +18,40 @@ use std::{
     time::Duration,
 };
 
-use aether_core::{
-    PublicKey, Time,
-    wire::{Reader, WireError, Writer},
-};
-use aether_mesh::{
-    ByteCount, FrameReader, Node, Stream,
-    identity::{peer_id, public_key},
-};
+use aether_core::{PublicKey, Time};
+use aether_mesh::{ByteCount, Node, Stream, identity::public_key};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    sync::{OwnedSemaphorePermit, mpsc, oneshot},
     task::{AbortHandle, JoinSet},
 };
-use tokio_util::bytes::Bytes;
 
+pub(super) use self::{
+    frame::{Envelope, Frame, Greeting},
+    transfers::Transfers,
+};
+use self::{
+    receiving::Receiving,
+    sending::{Encoded, Outgoing, Sending},
+};
 use super::{
-    proto::{Mark, Message, lateness::Inflow},
+    proto::{Mark, lateness::Inflow},
     storage::encode,
-    ticket::Secret,
 };
 
-/// The name of the streams.
+/// The names of the two streams.
 pub(super) const STREAM: &str = "raft/1";
+pub(super) const LARGE_STREAM: &str = "raft/large/1";
 /// The maximum frame length: enough for a full append that ends with the longest command.
 pub(super) const MAX_FRAME: usize = 16 << 20;
 /// The size at which a frame is full.
 const FULL_FRAME: usize = 256 << 10;
-/// The maximum frames, and bytes, queued for a peer. Further frames are dropped.
-const MAX_UNSENT: (usize, usize) = (1024, 2 * MAX_FRAME);
+/// The most that is queued for a peer. Further frames are dropped.
+const MAX_UNSENT_FRAMES: usize = 1024;
+const MAX_UNSENT_BYTES: usize = 2 * MAX_FRAME;
 /// The delay before a link is opened again.
 const RECONNECT: Duration = Duration::from_millis(200);
-/// The time limit for opening a link. The connection to a dead node may take longer than this to
-/// time out.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which an unused link is closed.
 const IDLE: Duration = Duration::from_secs(600);
-
-/// A message with its group, sender and recipient.
-#[derive(Debug)]
-pub(super) struct Envelope {
-    pub(super) group: Secret,
-    pub(super) from: u64,
-    pub(super) to: u64,
-    pub(super) message: Message,
-}
-
-impl Envelope {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
-        let (group, from, to) = (Secret(reader.array()?), reader.u64()?, reader.u64()?);
-        Ok(Self { group, from, to, message: Message::read(reader)? })
-    }
-}
-
-/// A frame after the greeting.
-#[derive(Debug)]
-pub(super) struct Frame {
-    pub(super) mark: Option<Mark>,
-    pub(super) envelopes: Vec<Envelope>,
-    /// The sender's time, unless it runs an earlier release.
-    pub(super) sent: Option<Time>,
-}
-
-impl Frame {
-    /// Decodes as much of a frame as is valid.
-    pub(super) fn decode(bytes: &[u8]) -> Self {
-        let mut reader = Reader::new(bytes);
-        let mark = Mark::read(&mut reader).ok();
-        let mut envelopes = Vec::new();
-        loop {
-            let rest = reader.clone().rest();
-            let Ok(envelope) = Envelope::read(&mut reader) else {
-                let sent = rest.try_into().ok().map(u64::from_be_bytes).map(Time::from_micros);
-                return Self { mark, envelopes, sent };
-            };
-            envelopes.push(envelope);
-        }
-    }
-}
-
-/// The first frame that each end of a link sends.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Greeting {
-    pub(super) nonce: u64,
-    pub(super) seen: Option<Mark>,
-}
-
-impl Greeting {
-    fn encode(&self) -> Bytes {
-        let write = |writer: &mut Writer| {
-            writer.u64(self.nonce);
-            self.seen.iter().for_each(|mark| mark.write(writer));
-        };
-        encode(write).into()
-    }
-
-    async fn receive(reader: &mut FrameReader) -> Option<Self> {
-        let bytes = reader.next().await.ok()??;
-        let mut reader = Reader::new(&bytes);
-        Some(Self { nonce: reader.u64().ok()?, seen: Mark::read(&mut reader).ok() })
-    }
-}
 
 /// An event from a link to the host.
 #[derive(Debug)]
@@ -124,13 +60,13 @@ pub(super) enum Event {
     /// signalled.
     Greeted { peer: PublicKey, greeting: Greeting, proceed: oneshot::Sender<()> },
     /// A received frame. Dropping the permit frees its buffer capacity.
-    Frame { peer: PublicKey, greeting: Greeting, bytes: Bytes, _permit: OwnedSemaphorePermit },
+    Frame { peer: PublicKey, greeting: Greeting, frame: Frame, _permit: OwnedSemaphorePermit },
 }
 
 /// The host's end of an outgoing link.
 #[derive(Debug)]
 struct Outbound {
-    frames: mpsc::Sender<Bytes>,
+    frames: mpsc::Sender<Outgoing>,
     unsent: Arc<AtomicUsize>,
     task: AbortHandle,
     /// The nonce from the peer's greeting, which identifies the peer's current run.
@@ -149,6 +85,8 @@ impl Drop for Outbound {
 #[derive(Debug)]
 struct Inbound {
     task: AbortHandle,
+    /// Hands the second stream to the task.
+    second: mpsc::Sender<Stream>,
     received: ByteCount,
     inflow: Inflow,
 }
@@ -162,7 +100,7 @@ pub(super) struct Links {
     inbound: BTreeMap<PublicKey, Inbound>,
     outbound: BTreeMap<PublicKey, Outbound>,
     /// The envelopes of this round, for each peer.
-    pending: BTreeMap<PublicKey, Vec<Vec<u8>>>,
+    pending: BTreeMap<PublicKey, Vec<Encoded>>,
 }
 
 impl Links {
@@ -172,13 +110,9 @@ impl Links {
     }
 
     /// Queues a message for the next flush.
-    pub(super) fn send(
-        &mut self,
-        peer: PublicKey,
-        Envelope { group, from, to, message }: Envelope,
-    ) {
-        let bytes = encode(|writer| message.write(writer.array(&group.0).u64(from).u64(to)));
-        self.pending.entry(peer).or_default().push(bytes);
+    pub(super) fn send(&mut self, peer: PublicKey, envelope: Envelope) {
+        let bytes = encode(|writer| envelope.write(writer));
+        self.pending.entry(peer).or_default().push((envelope.group, bytes));
     }
 
     /// Hands the queued messages to their links, which are opened as needed. Messages that don't
@@ -194,14 +128,14 @@ impl Links {
             link.used = now;
             let mut envelopes = envelopes.into_iter().peekable();
             while envelopes.peek().is_some() {
-                let mut frame = encode(|writer| mark.write(writer));
-                while let Some(envelope) = envelopes.next_if(|_| frame.len() < FULL_FRAME) {
-                    frame.extend_from_slice(&envelope);
+                let mut frame = Outgoing { mark: *mark, envelopes: Vec::new(), sent: now };
+                let mut len = 0;
+                while let Some((group, bytes)) = envelopes.next_if(|_| len < FULL_FRAME) {
+                    len += bytes.len();
+                    frame.envelopes.push((group, bytes));
                 }
-                frame.extend_from_slice(&now.as_micros().to_be_bytes());
-                let len = frame.len();
-                let has_room = link.unsent.fetch_add(len, Relaxed) <= MAX_UNSENT.1;
-                if !has_room || link.frames.try_send(frame.into()).is_err() {
+                let has_room = link.unsent.fetch_add(len, Relaxed) <= MAX_UNSENT_BYTES;
+                if !has_room || link.frames.try_send(frame).is_err() {
                     link.unsent.fetch_sub(len, Relaxed);
                 }
             }
@@ -209,71 +143,40 @@ impl Links {
     }
 
     fn open(&mut self, peer: PublicKey, greeting: Greeting, now: Time) -> Outbound {
-        let (frames, queue) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
-        let (node, events) = (self.node.clone(), self.events.clone());
+        let (frames, queue) = mpsc::channel(MAX_UNSENT_FRAMES);
         let unsent = Arc::new(AtomicUsize::new(0));
-        let queued = Arc::clone(&unsent);
-        let task = self.tasks.spawn(async move {
-            let opening = async {
-                let stream = node.open_stream(peer_id(&peer), STREAM).await.ok()?;
-                let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
-                writer.send(greeting.encode()).await.ok()?;
-                Some((Greeting::receive(&mut reader).await?, writer, reader))
-            };
-            let opened = tokio::time::timeout(OPEN_TIMEOUT, Box::pin(opening)).await;
-            let (greeting, writer, mut reader) = opened.ok()??;
-            let (proceed, checked) = oneshot::channel();
-            events.send(Event::Greeted { peer, greeting, proceed }).await.ok()?;
-            checked.await.ok()?;
-            let writing = writer.forward(queue, |frame| {
-                queued.fetch_sub(frame.len(), Relaxed);
-                frame
-            });
-            tokio::select! {
-                result = writing => result.ok(),
-                _ = reader.next() => None,
-            }
-        });
+        let events = self.events.clone();
+        let sending = Sending { node: self.node.clone(), peer, events, unsent: unsent.clone() };
+        let task = self.tasks.spawn(sending.run(greeting, queue));
         Outbound { frames, unsent, task, nonce: None, opened: now, used: now }
     }
 
     /// Accepts a peer's link, replacing its previous link.
     pub(super) fn accept(&mut self, stream: Stream, greet: impl Fn(&PublicKey) -> Greeting) {
         let Some(peer) = public_key(&stream.peer()) else { return };
-        let (own, events) = (greet(&peer), self.events.clone());
-        let node = self.node.clone();
-        let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
+        let (writer, reader) = stream.into_frames(MAX_FRAME);
         let received = reader.received();
-        let task = self.tasks.spawn(async move {
-            writer.send(own.encode()).await.ok()?;
-            let greeting = Greeting::receive(&mut reader).await?;
-            let capacity = Arc::new(Semaphore::new(2 * MAX_FRAME));
-            let mut has_warned = false;
-            loop {
-                let bytes = reader.next().await.ok()??;
-                // In a closed mesh, a read-only peer is ignored even if it knows a group's secret.
-                if !node.may_write(&peer_id(&peer)) {
-                    if !std::mem::replace(&mut has_warned, true) {
-                        let peer = peer_id(&peer);
-                        tracing::warn!(%peer, "ignoring Raft messages: the peer is not a writer");
-                    }
-                    continue;
-                }
-                let len = u32::try_from(bytes.len()).ok()?;
-                let _permit = Arc::clone(&capacity).acquire_many_owned(len).await.ok()?;
-                events.send(Event::Frame { peer, greeting, bytes, _permit }).await.ok()?;
-            }
-        });
-        let link = Inbound { task, received, inflow: Inflow::default() };
+        let (second, handed) = mpsc::channel(1);
+        let receiving = Receiving { node: self.node.clone(), peer, events: self.events.clone() };
+        let task = self.tasks.spawn(receiving.run((writer, reader), greet(&peer), handed));
+        let link = Inbound { task, second, received, inflow: Inflow::default() };
         if let Some(earlier) = self.inbound.insert(peer, link) {
             earlier.task.abort();
         }
     }
 
+    /// Accepts the second stream of a peer's link. If that is dropped, the peer opens a new link.
+    pub(super) fn accept_large(&self, stream: Stream) {
+        if let Some(link) = public_key(&stream.peer()).and_then(|peer| self.inbound.get(&peer)) {
+            let _ = link.second.try_send(stream);
+        }
+    }
+
     /// Notes the arrival of a frame that was `sent` at a time of the peer's.
-    pub(super) fn on_frame(&mut self, now: Time, peer: &PublicKey, sent: Time) {
+    pub(super) fn on_frame(&mut self, now: Time, peer: &PublicKey, sent: Time, awaits_large: bool) {
         if let Some(link) = self.inbound.get_mut(peer) {
             link.inflow.on_frame(now, sent);
+            link.inflow.awaits_large = awaits_large;
         }
     }
 

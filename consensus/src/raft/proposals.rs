@@ -105,6 +105,10 @@ impl Proposals {
         self.queue.is_empty() && self.inflight.is_empty()
     }
 
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &Arc<[u8]>> + Clone {
+        self.inflight.iter().map(|batch| &batch.data)
+    }
+
     pub(super) const fn queued_bytes(&self) -> usize {
         self.queued_bytes
     }

@@ -1,6 +1,7 @@
 //! One open group: its protocol, connected to its state machine, its callers and the shared I/O.
 
 mod comparing;
+mod echoes;
 mod inquiries;
 mod logging;
 mod requests;
@@ -15,7 +16,7 @@ use aether_core::{Protocol as _, PublicKey, Time};
 use aether_store::Batch;
 use tokio::sync::watch;
 
-use self::{inquiries::RecentCommit, logging::Logged};
+use self::{echoes::Echoes, inquiries::RecentCommit, logging::Logged};
 use super::{
     Halt,
     error::OpenError,
@@ -80,6 +81,7 @@ pub(super) struct Replica {
     pub(super) raft: Raft,
     pub(super) executor: Executor,
     proposals: Proposals,
+    echoes: Echoes,
     pub(super) reads: Reads,
     pub(super) published: watch::Sender<Published>,
     metrics: Metrics,
@@ -156,6 +158,7 @@ impl Replica {
             raft,
             executor,
             proposals: Proposals::new(me.node),
+            echoes: Echoes::default(),
             reads: Reads::new(random_number()),
             published: watch::Sender::new(published),
             max_waiting: options.max_waiting,
@@ -212,6 +215,7 @@ impl Replica {
         self.raft.handle(now, Input::Compact);
         self.ticked_log_end = self.raft.log().indexes().end;
         self.proposals.prune();
+        self.echoes.prune();
         self.reads.prune();
         self.recent_commit.update(now, &self.raft);
         if self.raft.leader().is_none() && now >= self.next_join {
@@ -303,7 +307,12 @@ impl Replica {
 
     fn on_output(&mut self, output: Output, io: &mut Io) -> Result<(), SubmitError> {
         match output {
-            Output::Send { to, message } => self.send(&mut io.links, to, message),
+            Output::Send { mut to, mut message } => {
+                if self.echoes.abridge(to, &mut message.body) {
+                    to.incarnation = Envelope::abridged_to(to.incarnation);
+                }
+                self.send(&mut io.links, to, message);
+            }
             Output::Write(write) => {
                 if matches!(write, Write::Install { .. }) {
                     self.install(io)?;

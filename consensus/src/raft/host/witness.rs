@@ -57,7 +57,7 @@ impl Witness {
     }
 
     pub(super) fn greeting(&self, peer: &PublicKey) -> Greeting {
-        Greeting { nonce: self.mark.nonce, seen: self.seen.get(peer).copied() }
+        Greeting::new(self.mark.nonce, self.seen.get(peer).copied())
     }
 
     pub(super) fn observe(&mut self, peer: PublicKey, mark: Mark) {

@@ -26,7 +26,7 @@ pub(in crate::raft) struct CommandBatch<'a> {
 impl<'a> CommandBatch<'a> {
     const VERSION: u8 = 1;
     /// The bytes before the commands.
-    const HEAD: usize = 65;
+    pub(in crate::raft) const HEAD: usize = 65;
 
     pub(super) fn encode(&self) -> Arc<[u8]> {
         let len: usize = self.commands.iter().map(|command| command.len() + 4).sum();
@@ -45,7 +45,8 @@ impl<'a> CommandBatch<'a> {
         }
         let submitter = PublicKey::from_bytes(reader.array()?);
         let id = CommandBatchId { session: reader.array()?, number: reader.u64()? };
-        let (expires, mut commands) = (reader.u64()?, Vec::new());
+        let expires = reader.u64()?;
+        let mut commands = Vec::new();
         while reader.clone().end().is_err() {
             commands.push(read_bytes(&mut reader)?);
         }

@@ -1,6 +1,6 @@
 //! Telling a member whose messages are late from one that is silent.
 //!
-//! A link delivers in order, so on a slow one a heartbeat can wait behind large entries for longer
+//! A link delivers in order, so on a slow one a heartbeat can wait behind many entries for longer
 //! than an election timeout. Each frame therefore has the sender's time. A member is *late* while
 //! bytes keep arriving from its node, and the frames among them were sent before its next message
 //! was due. A member that has stopped isn't late, however much its node sends for other groups.
@@ -21,6 +21,8 @@ pub(crate) struct Inflow {
     last_byte_at: Time,
     /// When the last whole frame arrived, and when it was sent by the sender's clock.
     last_frame: Option<(Time, Time)>,
+    /// Whether a large message is on its way. It may share a TCP connection with the others.
+    pub(crate) awaits_large: bool,
 }
 
 impl Inflow {
@@ -40,7 +42,8 @@ impl Inflow {
     /// has been arriving, the longer a gap in it may be.
     fn position(&self, now: Time) -> Option<Time> {
         let (arrived, sent) = self.last_frame?;
-        let gap = self.last_byte_at.since(arrived).min(MAX_GAP);
+        let gap =
+            if self.awaits_large { MAX_GAP } else { self.last_byte_at.since(arrived).min(MAX_GAP) };
         (now <= self.last_byte_at + gap).then_some(sent)
     }
 }
@@ -101,5 +104,13 @@ mod tests {
         assert_eq!(last_late(|now| (now.min(200), None)), None, "which had begun a frame");
         assert_eq!(last_late(|now| (now.min(9000), None)), Some(12_000), "or a slow frame");
         assert_eq!(last_late(|now| (now, Some(now))), None, "a stopped group on a busy node");
+    }
+
+    #[test]
+    fn a_large_message_on_its_way_excuses_a_gap() {
+        let mut inflow = Inflow { awaits_large: true, ..Inflow::default() };
+        inflow.on_frame(Time::ZERO, Time::ZERO);
+        assert!(inflow.position(Time::ZERO + MAX_GAP).is_some());
+        assert!(inflow.position(Time::ZERO + 2 * MAX_GAP).is_none());
     }
 }

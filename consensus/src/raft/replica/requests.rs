@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use aether_core::{Protocol as _, Time};
 
-use super::Replica;
+use super::{Replica, echoes};
 use crate::{
     raft::{
-        links::Links,
+        links::{Envelope, Links},
         proposals::{BatchHead, Turn},
         proto::{Body, Input, Message, Payload, Raft, ReplicaId, lateness::LastMessage},
     },
@@ -24,6 +24,19 @@ fn batches_after(raft: &Raft, index: u64) -> impl Iterator<Item = CommandBatchId
 }
 
 impl Replica {
+    /// Returns an envelope's message, if it is for this incarnation and can be made whole.
+    pub(in crate::raft) fn unpack(
+        &self,
+        Envelope { to, mut message, .. }: Envelope,
+    ) -> Option<Message> {
+        let me = self.raft.id().incarnation;
+        let is_whole = to == 0
+            || to == me
+            || to == Envelope::abridged_to(me)
+                && echoes::restore(&mut message.body, self.proposals.in_flight());
+        is_whole.then_some(message)
+    }
+
     /// Handles a message, which has the time at which it was `sent` unless it is from an earlier
     /// release.
     pub(in crate::raft) fn on_message(
@@ -39,6 +52,7 @@ impl Replica {
         };
         if let Body::Propose { data } = &message.body {
             match self.turn_of(data) {
+                Turn::Due if sent.is_some() => self.echoes.on_forwarded(from, data),
                 Turn::Due => {}
                 // An earlier release may have given up on the batch before.
                 Turn::Early if sent.is_none() => {}
