@@ -89,7 +89,8 @@ pub enum SubmitError {
     Busy,
     /// The command expired before it was seen to be final. Its outcome is unknown.
     #[error(
-        "timed out waiting for consensus: a quorum of the group's voters must be up and connected"
+        "timed out waiting for consensus: a quorum of the group's voters must be up and connected, \
+         by links that can carry the commands in time"
     )]
     Expired,
     /// Like [`Expired`](Self::Expired), with a known cause: this member has no blocks and no links

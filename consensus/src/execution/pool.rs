@@ -1,5 +1,6 @@
 //! The pool of pending commands, and the callers waiting for them.
 
+mod outbox;
 mod refusals;
 
 use std::{
@@ -16,8 +17,11 @@ use aether_light::GroupId;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::time::Instant;
 
-pub(crate) use self::refusals::Refusal;
-use self::refusals::Refused;
+pub(crate) use self::{outbox::Order, refusals::Refusal};
+use self::{
+    outbox::{OpenBatch, Outbox},
+    refusals::Refused,
+};
 use super::{
     executor::Execution,
     machine::StateMachine,
@@ -30,7 +34,7 @@ use crate::{
     simplex::proto::{
         block::Block,
         compact::{Compact, ShortId, name},
-        item::{CommandBatchId, Commands, Item, MAX_LOT, Session},
+        item::{CommandBatchId, Commands, Item, Session},
         replica::Peer,
     },
 };
@@ -67,8 +71,12 @@ impl Quota {
         self.max_bytes / (validators + 1)
     }
 
+    fn used_by(&self, source: Source) -> usize {
+        self.used.get(&source).copied().unwrap_or_default()
+    }
+
     fn fits(&self, source: Source, len: usize, validators: usize) -> bool {
-        let taken = self.used.get(&source).copied().unwrap_or_default();
+        let taken = self.used_by(source);
         let share = self.share(validators);
         let slack = if source == Source::Local { 0 } else { MAX_SLACK.min(share / 4) };
         taken.saturating_add(len) <= share.saturating_add(slack)
@@ -94,13 +102,6 @@ struct Entry {
     order: u64,
 }
 
-/// Local commands that will form one item of a block.
-struct OpenBatch<S: StateMachine> {
-    /// The encoding of [`Commands`].
-    commands: Vec<u8>,
-    replies: Vec<(Reply<S>, Instant)>,
-}
-
 pub(crate) struct Pool<S: StateMachine> {
     session: Session,
     next: u64,
@@ -110,8 +111,7 @@ pub(crate) struct Pool<S: StateMachine> {
     order: BTreeMap<u64, CommandBatchId>,
     short_ids: BTreeMap<ShortId, CommandBatchId>,
     count: u64,
-    /// Local commands that are not sent yet, in batches of which the last may still grow.
-    submitted: Vec<OpenBatch<S>>,
+    outbox: Outbox<(Reply<S>, Instant)>,
     /// Local items that have not been sent to any peer.
     unsent: VecDeque<CommandBatchId>,
     /// The reply channel and submission time of each command in a batch, in order.
@@ -134,7 +134,7 @@ impl<S: StateMachine> Pool<S> {
             order: BTreeMap::new(),
             short_ids: BTreeMap::new(),
             count: 0,
-            submitted: Vec::new(),
+            outbox: Outbox::new(),
             unsent: VecDeque::new(),
             replies: BTreeMap::new(),
             queries: BTreeMap::new(),
@@ -145,7 +145,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+        self.entries.len() + self.outbox.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -154,11 +154,12 @@ impl<S: StateMachine> Pool<S> {
 
     /// Returns the size of the pending commands.
     pub(crate) fn bytes(&self) -> usize {
-        self.quota.used.values().sum()
+        self.quota.used.values().sum::<usize>() + self.outbox.bytes()
     }
 
     /// Checks that a local command fits this member's share of the pool.
     pub(crate) fn check_quota(&self, len: usize, validators: usize) -> Result<(), SubmitError> {
+        let len = len + self.outbox.bytes();
         self.quota.fits(Source::Local, len, validators).then_some(()).ok_or(SubmitError::Busy)
     }
 
@@ -185,40 +186,38 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Adds a local command.
-    pub(crate) fn submit(&mut self, bytes: &[u8], reply: Reply<S>) {
-        if self.submitted.last().is_none_or(|open| open.commands.len() > MAX_LOT / 2) {
-            let commands = Vec::with_capacity(MAX_LOT);
-            self.submitted.push(OpenBatch { commands, replies: Vec::new() });
-        }
-        let OpenBatch { commands, replies } =
-            self.submitted.last_mut().expect("a batch was pushed above");
-        let before = commands.len();
-        Commands::push(commands, bytes);
-        self.quota.reserve(Source::Local, commands.len() - before);
-        replies.push((reply, now()));
+    pub(crate) fn submit(&mut self, bytes: &[u8], reply: Reply<S>, expires: u64, order: Order) {
+        self.outbox.push(bytes, (reply, now()), expires, order);
     }
 
-    /// Whether local commands or queries wait to be sent.
+    /// Whether local commands or queries can be sent.
     pub(crate) fn has_unsent(&self) -> bool {
-        !self.submitted.is_empty() || !self.unsent.is_empty()
+        self.is_batch_due() || !self.unsent.is_empty()
+    }
+
+    fn is_batch_due(&self) -> bool {
+        self.outbox.is_due(self.quota.used_by(Source::Local))
     }
 
     /// Whether unsent commands should wait to be batched: earlier commands are still in flight, and
     /// the unsent ones don't fill a frame yet.
     pub(crate) fn is_gathering(&self) -> bool {
-        let unsent: usize = self.submitted.iter().map(|open| open.commands.len()).sum();
-        !self.replies.is_empty() && unsent < FRAME_BYTES
+        !self.replies.is_empty() && self.outbox.bytes() < FRAME_BYTES
     }
 
-    /// Turns the commands submitted since the last call into block items.
-    fn seal_batches(&mut self, expires: u64) {
-        for OpenBatch { commands, replies } in std::mem::take(&mut self.submitted) {
-            self.quota.release(Source::Local, commands.len());
-            let id = self.next_id();
-            let commands = Commands::read(&commands).expect("the batch was encoded locally");
-            self.insert(Source::Local, id, expires, &Item::Lot { id, expires, commands }.encode());
-            self.replies.insert(id, replies);
-            self.unsent.push_back(id);
+    /// Turns a batch of the outbox into a block item.
+    fn seal(&mut self, OpenBatch { commands, replies, expires }: OpenBatch<(Reply<S>, Instant)>) {
+        let id = self.next_id();
+        let commands = Commands::read(&commands).expect("the batch was encoded locally");
+        self.insert(Source::Local, id, expires, &Item::Lot { id, expires, commands }.encode());
+        self.replies.insert(id, replies);
+        self.unsent.push_back(id);
+    }
+
+    /// Lets all local commands be sent, however many are in flight.
+    pub(crate) fn release_all(&mut self) {
+        while let Some(batch) = self.outbox.pop() {
+            self.seal(batch);
         }
     }
 
@@ -280,9 +279,13 @@ impl<S: StateMachine> Pool<S> {
         Ok(refusals)
     }
 
-    /// Takes the local commands that have not been sent yet, as frames.
-    pub(crate) fn take_unsent(&mut self, expires: u64) -> Vec<Frame> {
-        self.seal_batches(expires);
+    /// Takes the local commands that are to be sent now, as frames.
+    pub(crate) fn take_unsent(&mut self) -> Vec<Frame> {
+        while self.is_batch_due()
+            && let Some(batch) = self.outbox.pop()
+        {
+            self.seal(batch);
+        }
         self.barrier = None;
         let ids = std::mem::take(&mut self.unsent);
         frames(ids.iter().filter_map(|id| self.entries.get(id)))
@@ -330,9 +333,12 @@ impl<S: StateMachine> Pool<S> {
         &mut self,
         id: &CommandBatchId,
     ) -> impl Iterator<Item = Reply<S>> + use<S> {
+        let now = now();
+        if let Some(entry) = self.entries.get(id).filter(|entry| entry.source == Source::Local) {
+            self.outbox.on_finalized(now, entry.bytes.len());
+        }
         self.remove(id);
         let replies = self.replies.remove(id).unwrap_or_default();
-        let now = now();
         for (_, since) in &replies {
             self.finality.observe(now.duration_since(*since).as_secs_f64());
         }
@@ -379,6 +385,10 @@ impl<S: StateMachine> Pool<S> {
             self.remove(id);
             self.reply_error(id, error);
         }
+        for (reply, _) in self.outbox.expire(|expires| valid.contains(&expires)) {
+            // The submitter may have dropped the receiver.
+            let _ = reply.send(Err(error.clone()));
+        }
         old.iter().any(|id| id.session == self.session)
     }
 
@@ -390,7 +400,7 @@ impl<S: StateMachine> Pool<S> {
     /// Fails all local requests.
     pub(crate) fn fail(&mut self, error: &SubmitError) {
         self.barrier = None;
-        self.seal_batches(0);
+        self.release_all();
         let waiting: Vec<CommandBatchId> =
             self.replies.keys().chain(self.queries.keys()).copied().collect();
         for id in waiting {
@@ -438,6 +448,10 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
+    pub(crate) const fn bytes(&self) -> usize {
+        self.len
+    }
+
     /// Returns the byte `kind`, followed by the encoding that [`items`] reads.
     pub(crate) fn encode(&self, kind: u8) -> Vec<u8> {
         let mut writer = Writer::with_capacity(1 + self.len);
@@ -464,114 +478,4 @@ fn frames<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Frame> {
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::sync::oneshot;
-
-    use super::*;
-    use crate::execution::machine::{Context, State};
-
-    struct Silent;
-
-    impl StateMachine for Silent {
-        type Command = ();
-        type Reply = ();
-
-        fn apply(&self, _: &Context<'_>, (): (), _: &mut State<'_>) {}
-    }
-
-    #[test]
-    fn what_a_fast_clock_has_dated_expires_once_the_time_is_right() {
-        for (expires, is_dropped) in [(LASTING, false), (LASTING + 60_000, true), (u64::MAX, true)]
-        {
-            let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
-            let (reply, mut answer) = oneshot::channel();
-            pool.submit(&[1], reply);
-            assert_eq!(pool.take_unsent(expires).len(), 1);
-            assert_eq!(pool.expire(0, &SubmitError::Expired), is_dropped);
-            assert_eq!(matches!(answer.try_recv(), Ok(Err(SubmitError::Expired))), is_dropped);
-        }
-    }
-
-    #[test]
-    fn what_has_expired_doesn_t_hold_up_what_is_counted_after_it() {
-        let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
-        let submit = |pool: &mut Pool<Silent>| {
-            let (reply, answer) = oneshot::channel();
-            pool.submit(&[1], reply);
-            assert_eq!(pool.take_unsent(10).len(), 1);
-            answer
-        };
-        let mut answer = submit(&mut pool);
-        assert!(!pool.expire(2_010, &SubmitError::Expired), "blocks may lag");
-        assert!(pool.expire(2_011, &SubmitError::Expired));
-        assert!(matches!(answer.try_recv(), Ok(Err(SubmitError::Expired))));
-        pool.start_session([2; 16]);
-        let _answer = submit(&mut pool);
-        let waiting: Vec<CommandBatchId> = pool.order.into_values().collect();
-        assert_eq!(waiting, [CommandBatchId { session: [2; 16], number: 1 }]);
-    }
-
-    #[test]
-    fn commands_gather_only_behind_others_and_up_to_a_frame() {
-        let mut pool: Pool<Silent> = Pool::new([1; 16], 8 << 20, Histogram::new([1.0]));
-        let submit =
-            |pool: &mut Pool<Silent>, len| pool.submit(&vec![0; len], oneshot::channel().0);
-        submit(&mut pool, 1);
-        assert!(pool.has_unsent() && !pool.is_gathering(), "a lone command doesn't wait");
-        pool.take_unsent(10);
-        for _ in 0..FRAME_BYTES / MAX_LOT {
-            assert!(pool.is_gathering());
-            submit(&mut pool, MAX_LOT);
-        }
-        assert!(!pool.is_gathering());
-        pool.take_unsent(10);
-        for id in pool.order.clone().values() {
-            assert_eq!(pool.finish_batch(id).count(), 1);
-        }
-        assert!(!pool.has_unsent() && !pool.is_gathering());
-        assert_eq!(pool.quota.used[&Source::Local], 0);
-    }
-
-    #[test]
-    fn a_stale_batch_is_refused_only_once_its_withdrawal_is_final() {
-        let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
-        let (reply, mut answer) = oneshot::channel();
-        pool.submit(&[1], reply);
-        pool.take_unsent(10);
-        assert!(pool.overdue(Duration::MAX).is_empty());
-        let id = pool.overdue(Duration::ZERO)[0];
-        for (reason, frames) in [(None, 0), (Some("stale"), 1), (Some("again"), 0)] {
-            pool.recheck(id, |_| reason.map(str::to_owned));
-            assert_eq!(pool.take_unsent(10).len(), frames);
-            assert!(answer.try_recv().is_err());
-        }
-        pool.finish_withdrawal(&id);
-        let answer = answer.try_recv();
-        assert!(matches!(answer, Ok(Err(SubmitError::Refused { reason })) if reason == "stale"));
-    }
-
-    #[test]
-    fn no_query_joins_a_barrier_that_was_resent() {
-        let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
-        pool.barrier(10, Box::new(|_| ()));
-        pool.barrier(10, Box::new(|_| ()));
-        assert_eq!((pool.resend_frames(Duration::ZERO).len(), pool.len()), (1, 1));
-        pool.barrier(10, Box::new(|_| ()));
-        assert_eq!(pool.len(), 2);
-    }
-
-    #[test]
-    fn nobody_takes_the_quota_of_others() {
-        let mut quota = Quota { max_bytes: 500, used: BTreeMap::new() };
-        // The four validators get a fifth each, and the followers share a fifth.
-        let others = [Source::Validator(Peer(1)), Source::Follower];
-        assert!(!quota.fits(Source::Local, 101, 4) && quota.fits(Source::Local, 100, 4));
-        quota.reserve(Source::Local, 100);
-        assert!(!quota.fits(Source::Local, 1, 4));
-        for other in others {
-            assert!(quota.fits(other, 125, 4) && !quota.fits(other, 126, 4), "with some slack");
-        }
-        quota.release(Source::Local, 30);
-        assert!(quota.fits(Source::Local, 30, 4) && !quota.fits(Source::Local, 31, 4));
-    }
-}
+mod tests;

@@ -32,6 +32,7 @@ use crate::{
         changes::ChangeReader,
         machine::{Applied, StateMachine, View},
         offence::Offence,
+        pool::Order,
         reader::Reader,
         replies::Answer,
     },
@@ -201,7 +202,7 @@ impl<S: StateMachine> Group<S> {
     pub async fn submit(&self, command: &S::Command) -> Result<Applied<S::Reply>, SubmitError> {
         let mut span = Span::child(SpanKind::Client, "group submit");
         span.set("aether.group", self.id);
-        let applied = async { self.send(command).await?.wait().await }.await;
+        let applied = async { self.enqueue(command, Order::Free).await?.wait().await }.await;
         span.finish(applied)
     }
 
@@ -211,11 +212,21 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The command was not accepted.
     pub async fn send(&self, command: &S::Command) -> Result<Sent<S::Reply>, SubmitError> {
+        self.enqueue(command, Order::Kept).await
+    }
+
+    /// Queues a command. Only a large one can be overtaken.
+    async fn enqueue(
+        &self,
+        command: &S::Command,
+        order: Order,
+    ) -> Result<Sent<S::Reply>, SubmitError> {
         let mut bytes = Vec::new();
         ciborium::into_writer(command, &mut bytes)
             .map_err(|error| SubmitError::Encode { reason: error.to_string() })?;
         if bytes.len() > MAX_COMMAND {
-            let answers = self.request(|reply| Request::SubmitLarge { bytes, reply }).await??;
+            let answers =
+                self.request(|reply| Request::SubmitLarge { bytes, order, reply }).await??;
             return Ok(Sent { exit: self.exit.clone(), answers });
         }
         let (reply, answer) = oneshot::channel();

@@ -20,6 +20,7 @@
 //! that have sent the [`GREETING`], and itself ignores kinds that it doesn't know.
 
 mod peers;
+mod slow_frames;
 
 use std::{
     collections::BTreeSet,
@@ -42,7 +43,7 @@ use tokio::{
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 use tracing::Instrument as _;
 
-pub(super) use self::peers::Peers;
+pub(super) use self::{peers::Peers, slow_frames::SlowFrames};
 use super::redial::reconnected;
 use crate::{env::now, simplex::proto::message::MAX_MESSAGE, storage::short_id};
 
@@ -143,6 +144,7 @@ pub(super) type Prepare = Arc<dyn Fn(&[&[u8]]) + Send + Sync>;
 pub(super) struct EventSink {
     pub(super) events: mpsc::Sender<Event>,
     pub(super) prepare: Option<Prepare>,
+    pub(super) slow_frames: SlowFrames,
 }
 
 /// The task that opens outgoing links and accepts incoming ones.
@@ -336,9 +338,11 @@ impl Dialer {
 
 /// Forwards frames both ways until the peer disconnects or the driver drops its sender. Returns
 /// whether the peer has sent more than its greeting.
-async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: EventSink) -> bool {
+async fn run_link(stream: Stream, number: u64, sink: EventSink) -> bool {
+    let EventSink { events, prepare, slow_frames } = sink;
     let peer = stream.peer();
-    let (writer, mut reader) = stream.into_frames(MAX_FRAME);
+    let (writer, reader) = stream.into_frames(MAX_FRAME);
+    let mut reader = slow_frames.watch(reader);
     let (frames, unsent) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
     let waiting = Arc::new(AtomicUsize::new(0));
     let link =

@@ -14,7 +14,8 @@ pub struct Options {
     /// then abstains for some views. Default: 10 seconds.
     pub renewal: Duration,
     /// The time after which a command submitted here expires, at most an hour. No block with a
-    /// later time applies it. Default: 60 seconds.
+    /// later time applies it. A command of more than 1 MiB has this time for each MiB that it
+    /// begins. Default: 60 seconds.
     pub expiry: Duration,
     /// The maximum bytes of pending commands. Each validator gets an equal share, and all followers
     /// together get one share. Submissions beyond a member's share are

@@ -44,6 +44,7 @@ pub(super) use self::opening::start;
 use self::{
     archive::Search,
     barriers::Reads,
+    dissemination::Sending,
     finalized::Unlogged,
     memory::Companions,
     persistence::{ChainWriter, Unsynced, next_commit},
@@ -57,7 +58,7 @@ use self::{
     vote_log::VoteLog,
 };
 use super::{
-    links::{self, Event, LinkTargets, Peers},
+    links::{self, Event, LinkTargets, Peers, SlowFrames},
     metrics::Metrics,
     options::Options,
 };
@@ -108,6 +109,7 @@ struct Driver<S: StateMachine> {
     chain: Chain,
     pool: Pool<S>,
     peers: Peers,
+    slow_frames: SlowFrames,
     absences: Absences,
     probe: Probe,
     /// Publishes the peers that the link tasks should connect to.
@@ -127,8 +129,7 @@ struct Driver<S: StateMachine> {
     options: Options,
     proposals: Proposals,
     pacing: ProposalPacing,
-    /// The deadline for sending commands that are held back for batching.
-    gather_until: Option<Instant>,
+    sending: Sending,
     /// The time at which to try again to apply the finalized blocks.
     stalled_until: Option<Instant>,
     /// The height at which this member lacks later final blocks, and since when.
@@ -230,6 +231,7 @@ impl<S: StateMachine> Driver<S> {
     /// Syncs finalized blocks and waits for pending writes.
     async fn finish(&mut self) {
         self.note_companions();
+        self.pool.release_all();
         self.broadcast_commands();
         self.commit_records();
         self.finish_writing().await;
@@ -246,13 +248,26 @@ impl<S: StateMachine> Driver<S> {
         if self.halt.is_some() {
             return self.next_tick;
         }
-        let due = self.simplex.poll_timeout();
-        let due = [due, self.log.uncommitted.poll_timeout(), self.reads.barriers.poll_timeout()];
+        let due = [self.log.uncommitted.poll_timeout(), self.reads.barriers.poll_timeout()];
         let due = due.into_iter().flatten().min();
         let due = due.map(|due| self.clock.instant(due).into());
         let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
-        let others = [self.proposals.due(), self.pacing.due(), self.gather_until];
+        let others = [
+            self.protocol_due(),
+            self.requests_due(),
+            self.pacing.due(),
+            self.sending.gather_until,
+        ];
         [due, sync].into_iter().chain(others).flatten().fold(self.next_tick, Instant::min)
+    }
+
+    fn protocol_due(&self) -> Option<Instant> {
+        Some(self.slow_frames.hold(self.clock.instant(self.simplex.poll_timeout()?).into()))
+    }
+
+    /// Returns the time at which to ask for the blocks of incomplete proposals.
+    fn requests_due(&self) -> Option<Instant> {
+        Some(self.slow_frames.hold(self.proposals.due()?))
     }
 
     fn step(&mut self, input: Input) {
@@ -290,6 +305,7 @@ impl<S: StateMachine> Driver<S> {
                 self.pool.start_session(random_nonce());
             }
             self.withdraw_stale_commands();
+            self.offer_commands();
             self.resend_overdue_commands();
             self.verify_pending();
             self.request_views_while_abstaining();
@@ -300,12 +316,16 @@ impl<S: StateMachine> Driver<S> {
         if let Some(Unsynced { view, .. }) = self.writer.unsynced.take_if(|it| now() >= it.at) {
             self.sync(view, false);
         }
-        if self.gather_until.is_some_and(|at| now() >= at) {
+        if self.sending.gather_until.is_some_and(|at| now() >= at) {
             self.broadcast_commands();
         }
-        for (peer, message) in self.proposals.take_requests() {
-            self.send(To::Peer(peer), links::frame(links::MESSAGE, &message.encode()));
+        if self.requests_due().is_some_and(|at| now() >= at) {
+            for (peer, message) in self.proposals.take_requests() {
+                self.send(To::Peer(peer), links::frame(links::MESSAGE, &message.encode()));
+            }
         }
-        self.step(Input::Timeout);
+        if self.protocol_due().is_none_or(|at| now() >= at) {
+            self.step(Input::Timeout);
+        }
     }
 }

@@ -166,3 +166,23 @@ async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
     assert!(lost.to_string().contains("is missing or corrupt on this member"), "{lost}");
     assert_eq!(submit(&group, "row", 1).await.unwrap(), applied.reply + 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_a_slow_link_votes_and_small_commands_overtake_a_large_one() {
+    let mut mesh = Mesh::new("large-slow", 2).await;
+    mesh.stop(0).await;
+    mesh.start_with(0, |config| config.max_upload = std::num::NonZeroU64::new(100_000)).await;
+    let genesis = mesh.genesis(2);
+    let groups = [open(&mesh, 0, &genesis).await, open(&mesh, 1, &genesis).await];
+    submit(&groups[0], "limit", 8).await.unwrap();
+    let small = async {
+        for (count, group) in (2..).zip(&groups) {
+            assert_eq!(submit(group, "small", 1).await.unwrap(), count);
+        }
+    };
+    tokio::select! {
+        biased;
+        result = submit(&groups[0], "large", MAX_LARGE_COMMAND - 100) => panic!("{result:?}"),
+        () = small => {}
+    }
+}

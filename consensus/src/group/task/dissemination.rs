@@ -6,27 +6,39 @@
 
 use std::time::Duration;
 
-use tokio_util::bytes::Bytes;
+use tokio::time::Instant;
 
 use super::{Driver, RESEND_AFTER, TICK};
 use crate::{
     env::now,
-    execution::machine::StateMachine,
-    group::links,
+    execution::{machine::StateMachine, pool::Frame},
     simplex::proto::replica::{Peer, To},
 };
 
 /// The longest time that commands wait to be sent together with a vote.
 const MAX_GATHER: Duration = Duration::from_millis(10);
-/// The queued bytes at which a link counts as busy: more than votes and reports take.
-const BUSY: usize = 32 << 10;
+
+/// Returns how long commands may be under way on a slow link, if all members send them to all.
+fn slow_transit(bytes: usize) -> Duration {
+    const PER_BYTE: Duration = Duration::from_micros(200);
+    const MAX: Duration = Duration::from_secs(20);
+    PER_BYTE.mul_f64(bytes as f64).min(MAX)
+}
+
+/// When commands are sent next.
+#[derive(Debug, Default)]
+pub(super) struct Sending {
+    /// The deadline for sending commands that are held back for batching.
+    pub(super) gather_until: Option<Instant>,
+    next_resend: Option<Instant>,
+}
 
 impl<S: StateMachine> Driver<S> {
     /// Sends the unsent commands, unless they are being held back for batching.
     pub(super) fn offer_commands(&mut self) {
         let may_wait = self.pool.is_gathering() && self.simplex.is_voting();
         if self.pool.has_unsent() && may_wait {
-            self.gather_until.get_or_insert_with(|| now() + MAX_GATHER);
+            self.sending.gather_until.get_or_insert_with(|| now() + MAX_GATHER);
         } else {
             self.broadcast_commands();
         }
@@ -43,23 +55,22 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Sends overdue commands again, except on links that are still busy with earlier ones.
+    /// Sends overdue commands again, unless they may still be on their way.
     pub(super) fn resend_overdue_commands(&mut self) {
-        let (validators, _) = self.peers.linked();
-        let validators = validators.into_iter().map(Peer::validator);
-        let free: Vec<_> =
-            validators.filter(|peer| self.peers.queued_bytes(*peer) < BUSY).collect();
-        for frame in self.pool.resend_frames(RESEND_AFTER) {
-            let bytes = Bytes::from(frame.encode(links::COMMANDS));
-            free.iter().for_each(|peer| self.send(To::Peer(*peer), bytes.clone()));
+        if self.sending.next_resend.is_some_and(|at| now() < self.slow_frames.hold(at)) {
+            return;
         }
+        let frames = self.pool.resend_frames(RESEND_AFTER + slow_transit(self.pool.bytes()));
+        let bytes: usize = frames.iter().map(Frame::bytes).sum();
+        self.sending.next_resend = Some(now() + slow_transit(bytes));
+        self.send_commands(To::Validators, frames);
     }
 
     /// Sends the unsent commands.
     pub(super) fn broadcast_commands(&mut self) {
-        self.gather_until = None;
+        self.sending.gather_until = None;
         if self.pool.has_unsent() {
-            let unsent = self.pool.take_unsent(self.expiry());
+            let unsent = self.pool.take_unsent();
             self.send_commands(To::Validators, unsent);
             self.update_work();
         }

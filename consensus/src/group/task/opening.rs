@@ -17,6 +17,7 @@ use super::{
     ChainWriter, Companions, Driver, MAX_EVENTS, Probe, ProposalPacing, Proposals, Readers,
     Reporting, Request, Signer, TICK, Timekeeper, Unlogged, VoteLog, admission,
     barriers::{LoneHeight, Reads},
+    dissemination::Sending,
     frames::preparer,
     replay::open_state,
 };
@@ -89,7 +90,8 @@ pub(crate) async fn start<S: StateMachine>(
         match runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
                 let lone_height = driver.reads.lone_height.clone();
-                let _ = started.send(Ok((driver.execution.changes.reader(), lone_height)));
+                let changes = driver.execution.changes.reader();
+                let _ = started.send(Ok((changes, lone_height, driver.slow_frames.clone())));
                 let task = Box::pin(driver.run(requests, events_rx, guard, &own));
                 runtime.block_on(supervisor.run(task));
             }
@@ -98,8 +100,9 @@ pub(crate) async fn start<S: StateMachine>(
     };
     let thread = thread::Builder::new().name("aether-group".to_owned()).spawn(run);
     thread.map_err(OpenError::Thread)?;
-    let (changes, lone_height) = opened.await.map_err(|_| OpenError::Closed)??;
-    let links = links::Links::new(node.clone(), name, wanted, links::EventSink { events, prepare });
+    let (changes, lone_height, slow_frames) = opened.await.map_err(|_| OpenError::Closed)??;
+    let sink = links::EventSink { events, prepare, slow_frames };
+    let links = links::Links::new(node.clone(), name, wanted, sink);
     node.runtime().spawn(links.run(incoming, ended).instrument(links_span));
     Ok((exit, changes, lone_height))
 }
@@ -183,7 +186,7 @@ impl<S: StateMachine> Driver<S> {
             options,
             proposals: Proposals::new(group),
             pacing: ProposalPacing::default(),
-            gather_until: None,
+            sending: Sending::default(),
             stalled_until: None,
             behind_since: None,
             waiting_since: None,
@@ -198,6 +201,7 @@ impl<S: StateMachine> Driver<S> {
             anchor,
             clock: Clock::start(),
             next_tick: now() + TICK,
+            slow_frames: links::SlowFrames::default(),
         })
     }
 }

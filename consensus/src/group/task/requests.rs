@@ -20,6 +20,7 @@ use crate::{
         machine::StateMachine,
         offence::Offence,
         parts::proto::split,
+        pool::Order,
         proto::LASTING,
         replies::{Answer, QueryFn, Reply},
         subscriber::Subscriber,
@@ -38,7 +39,7 @@ type Parts<R> = Result<Vec<Answer<R>>, SubmitError>;
 /// A request from a handle to the driver.
 pub(crate) enum Request<S: StateMachine> {
     Submit { bytes: Vec<u8>, reply: Reply<S> },
-    SubmitLarge { bytes: Vec<u8>, reply: oneshot::Sender<Parts<S::Reply>> },
+    SubmitLarge { bytes: Vec<u8>, order: Order, reply: oneshot::Sender<Parts<S::Reply>> },
     Query { is_local: bool, run: QueryFn<S> },
     Barrier(BarrierReply),
     Reader { height: u64, reply: ReaderReply },
@@ -102,21 +103,24 @@ impl<S: StateMachine> Driver<S> {
         queue: &mut mpsc::Receiver<Request<S>>,
     ) -> Option<oneshot::Sender<()>> {
         let queued = (0..queue.len()).map_while(|_| queue.try_recv().ok());
+        let expires = self.expiry();
         for request in std::iter::once(first).chain(queued) {
             match request {
                 Request::Shutdown(done) => return Some(done),
-                request => self.on_request(request),
+                request => self.on_request(request, expires),
             }
         }
         self.offer_commands();
         None
     }
 
-    fn on_request(&mut self, request: Request<S>) {
+    fn on_request(&mut self, request: Request<S>, expires: u64) {
         let unreadable = |error: OpenError| SubmitError::Read { reason: error.to_string() };
         match request {
-            Request::Submit { bytes, reply } => self.on_submit(&bytes, reply),
-            Request::SubmitLarge { bytes, reply } => drop(reply.send(self.submit_large(&bytes))),
+            Request::Submit { bytes, reply } => self.on_submit(&bytes, reply, expires),
+            Request::SubmitLarge { bytes, order, reply } => {
+                drop(reply.send(self.submit_large(&bytes, order)))
+            }
             Request::Query { is_local: true, run } => match self.check_state() {
                 Err(error) => run(Err(error)),
                 Ok(()) => self.execution.query(run),
@@ -198,31 +202,36 @@ impl<S: StateMachine> Driver<S> {
     }
 
     /// Adds all parts of a large command to the pool, or none.
-    fn submit_large(&mut self, bytes: &[u8]) -> Parts<S::Reply> {
+    fn submit_large(&mut self, bytes: &[u8], order: Order) -> Parts<S::Reply> {
         self.execution.check_len(bytes.len())?;
         self.check_health()?;
         self.execution.check(bytes)?;
         let parts = split(bytes, random_nonce());
         self.pool.check_parts(&parts, self.config.validators.len())?;
+        let mebibytes = u32::try_from(bytes.len().div_ceil(1 << 20)).unwrap_or(u32::MAX);
+        let expires = self.expiry_after(self.options.expiry.saturating_mul(mebibytes));
         let submit = |part: &Vec<u8>| {
             let (reply, answer) = oneshot::channel();
-            self.pool.submit(part, reply);
+            self.pool.submit(part, reply, expires, order);
             answer
         };
         Ok(parts.iter().map(submit).collect())
     }
 
-    fn on_submit(&mut self, bytes: &[u8], reply: Reply<S>) {
+    fn on_submit(&mut self, bytes: &[u8], reply: Reply<S>, expires: u64) {
         match self.check(bytes) {
-            Ok(()) => self.pool.submit(bytes, reply),
+            Ok(()) => self.pool.submit(bytes, reply, expires, Order::Kept),
             // The submitter may have dropped the receiver.
             Err(error) => drop(reply.send(Err(error))),
         }
     }
 
     pub(super) fn expiry(&self) -> u64 {
-        let most = Duration::from_millis(LASTING - 60_000);
-        let expiry = self.options.expiry.min(most);
+        self.expiry_after(self.options.expiry)
+    }
+
+    fn expiry_after(&self, lifetime: Duration) -> u64 {
+        let expiry = lifetime.min(Duration::from_millis(LASTING - 60_000));
         self.time().saturating_add(u64::try_from(expiry.as_millis()).unwrap_or(u64::MAX))
     }
 
