@@ -127,7 +127,8 @@ impl Jobs {
     /// Fails if members of two brokers answer. Workers would follow either, and drop the jobs that
     /// it doesn't know.
     pub async fn check_one_broker(&self) -> Result<(), Error> {
-        let call = rpc::call(&self.inner.members, &AskMembers).deadline(SECOND_MEMBER);
+        let deadline = SECOND_MEMBER + rpc::transit(&self.inner.node).await;
+        let call = rpc::call(&self.inner.members, &AskMembers).deadline(deadline);
         let replies = call.every().await.unwrap_or_default().into_iter();
         let brokers: Vec<_> =
             replies.filter_map(|reply| rpc::reply::<AskMembers>(reply.result).ok()).collect();

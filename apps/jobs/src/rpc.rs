@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use aether_mesh::{Call, CallBuilder, CallFailed, Client, Service};
+use aether_mesh::{Call, CallBuilder, CallFailed, Client, Node, Service};
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
@@ -59,6 +59,16 @@ pub(crate) fn route<R: Request>(service: Service, server: &impl Answer<R>) -> Se
 
 pub(crate) fn call<R: Request>(client: &Client, request: &R) -> CallBuilder<Bytes> {
     client.call(R::ENDPOINT, &Bytes::from(encode(request))).idempotent()
+}
+
+/// Returns the time that a call may spend on the node's longest link. It may have to dial, open a
+/// stream, and repeat a lost packet.
+pub(crate) async fn transit(node: &Node) -> Duration {
+    const ROUND_TRIPS: u32 = 6;
+    const MAX: Duration = Duration::from_secs(8);
+    let members = node.members().await.unwrap_or_default();
+    let longest = members.iter().filter_map(|member| member.latency).max();
+    MAX.min(ROUND_TRIPS * longest.unwrap_or_default())
 }
 
 pub(crate) fn reply<R: Request>(called: Result<Bytes, CallFailed>) -> Result<R::Reply, Error> {

@@ -17,7 +17,8 @@ use crate::{
     status::NodeInfo,
 };
 
-/// How long a worker may take to describe itself. One that is slower joins a job later.
+/// How long a worker may take to describe itself, beside the round trips. One that is slower joins
+/// a job later.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Shares = BTreeMap<NodeId, BTreeSet<String>>;
@@ -45,7 +46,8 @@ impl Member {
     }
 
     pub(super) async fn nodes(&self) -> Result<BTreeMap<NodeId, NodeInfo>, Error> {
-        let call = rpc::call(&self.coordinator.workers, &Describe).deadline(DESCRIBE_TIMEOUT);
+        let deadline = DESCRIBE_TIMEOUT + rpc::transit(&self.coordinator.node).await;
+        let call = rpc::call(&self.coordinator.workers, &Describe).deadline(deadline);
         let mut nodes = BTreeMap::new();
         for reply in call.every().await.unwrap_or_default().into_iter().take(MAX_NODES) {
             if let Ok(info) = rpc::reply::<Describe>(reply.result)

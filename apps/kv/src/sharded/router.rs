@@ -4,15 +4,16 @@
 
 use std::{
     collections::BTreeMap,
+    pin::pin,
     sync::{Arc, Mutex, PoisonError, RwLock},
     time::Duration,
 };
 
 use aether_consensus::SubmitError;
-use aether_mesh::{Call, CallFailed, Client, Failure, Node, PeerId, Service};
+use aether_mesh::{Call, CallFailed, Client, Failure, Node, OpenError, PeerId, Service};
 use bytes::Bytes;
 use prost::Message as _;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     directory::Directory,
@@ -22,6 +23,10 @@ use super::{
 use crate::{error::Error, store::Options};
 
 const ENDPOINT: &str = "shard/1";
+/// The name of a stream that no node accepts. Its refusal shows that a node is running.
+const PROBE: &str = "shard/probe";
+/// The most timeouts that a call may take on a slow link.
+const MAX_TIMEOUTS: u32 = 20;
 /// The maximum number of concurrent calls from other nodes.
 const MAX_CALLS: u32 = 16_384;
 /// The initial delay between two rounds of attempts.
@@ -155,7 +160,10 @@ impl Router {
             Err(_) if request.is_local() => {}
             Err(stopped) => return Err(unavailable(stopped)),
         }
-        replica.serve(request).await.map_err(|error| match error {
+        let served =
+            replica.group.within(self.attempt_timeout(), pin!(replica.serve(request))).await;
+        let timed_out = || unavailable("timed out waiting for a majority of the shard's replicas");
+        served.ok_or_else(timed_out)?.map_err(|error| match error {
             Error::Group(SubmitError::Store(cause)) => unavailable(cause),
             Error::Group(cause) => unavailable(cause),
             error => error,
@@ -180,17 +188,33 @@ impl Router {
         number: usize,
         request: &Request,
     ) -> Result<Response, Error> {
-        let timed_out = |_| unavailable("timed out waiting for a majority of the shard's replicas");
         if node == self.node.id() {
-            return timeout(self.attempt_timeout(), self.serve(number, request))
-                .await
-                .map_err(timed_out)?;
+            return self.serve(number, request).await;
         }
         let envelope = Envelope { shard: number as u64, request: Some(request.clone()) };
         let call = self.client.call::<Bytes>(ENDPOINT, &Bytes::from(envelope.encode_to_vec()));
-        let reply =
-            call.peer(&node).deadline(self.attempt_timeout()).await.map_err(from_failure)?;
-        Response::decode(reply).map_err(unavailable)
+        // The node limits its own time. A large request or reply takes as long as the link needs.
+        let call =
+            call.peer(&node).deadline(self.options.group.timeout.saturating_mul(MAX_TIMEOUTS));
+        let reply = tokio::select! {
+            biased;
+            reply = call.into_future() => reply.map_err(from_failure),
+            () = self.silence_of(node) => Err(unavailable(format!("node {node} doesn't answer"))),
+        };
+        Response::decode(reply?).map_err(unavailable)
+    }
+
+    /// Ends when a node fails a probe. For one that is down, that takes about an attempt's timeout.
+    async fn silence_of(&self, node: PeerId) {
+        let mut patience = self.attempt_timeout() / 2;
+        loop {
+            sleep(self.attempt_timeout() / 3 * 2).await;
+            let probed = timeout(patience, Box::pin(self.node.open_stream(node, PROBE))).await;
+            if !matches!(probed, Ok(Ok(_) | Err(OpenError::NotTaken { .. }))) {
+                return;
+            }
+            patience = self.options.group.timeout;
+        }
     }
 
     /// Returns the nodes to ask for a shard, best first.
@@ -206,15 +230,20 @@ impl Router {
         nodes
     }
 
-    /// Tries a shard's nodes in order until one answers. Stores the last error in `failure`.
+    /// Tries a shard's nodes in order until one answers, or until `end`. Stores the last error in
+    /// `failure`.
     async fn ask(
         &self,
         number: usize,
         shard: &Shard,
         request: &Request,
+        end: Instant,
         failure: &mut Option<Error>,
     ) -> Option<Result<Response, Error>> {
         for (rank, node) in self.candidates(number, shard).into_iter().enumerate() {
+            if rank > 0 && !end.elapsed().is_zero() {
+                break;
+            }
             match self.attempt(node, number, request).await {
                 Err(error @ Error::Unavailable { .. }) => *failure = Some(error),
                 answer => {
@@ -235,41 +264,36 @@ impl Router {
         self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// Sends a request to its shard, retrying until it is served or the call times out.
+    /// Sends a request to its shard until it is served. No attempt begins after the timeout.
     pub(super) async fn call(&self, target: Target, request: Request) -> Result<Response, Error> {
         let mut failure = None;
         let mut backoff = MIN_BACKOFF;
-        let rounds = async {
-            loop {
-                let table = self.table_for(&request)?;
-                let numbers: Vec<usize> = match target {
-                    Target::Owner(slot) => table.owners(slot).collect(),
-                    Target::Shard(number) => vec![number],
-                };
-                for number in numbers {
-                    match self.ask(number, &table.shards[number], &request, &mut failure).await {
-                        None | Some(Err(Error::Moving)) => {}
-                        // An earlier attempt that got no reply may still be applied, so the outcome
-                        // is unknown.
-                        Some(Err(error @ (Error::NoSpace | Error::TooLarge)))
-                            if failure.is_some() =>
-                        {
-                            return Err(unavailable(error));
-                        }
-                        Some(answer) => return answer,
+        let end = sleep(self.options.group.timeout).deadline();
+        while end.elapsed().is_zero() {
+            let table = self.table_for(&request)?;
+            let numbers: Vec<usize> = match target {
+                Target::Owner(slot) => table.owners(slot).collect(),
+                Target::Shard(number) => vec![number],
+            };
+            for number in numbers {
+                let shard = &table.shards[number];
+                match Box::pin(self.ask(number, shard, &request, end, &mut failure)).await {
+                    None | Some(Err(Error::Moving)) => {}
+                    // An earlier attempt that got no reply may still be applied, so the outcome is
+                    // unknown.
+                    Some(Err(error @ (Error::NoSpace | Error::TooLarge))) if failure.is_some() => {
+                        return Err(unavailable(error));
                     }
+                    Some(answer) => return answer,
                 }
-                sleep(backoff).await;
-                backoff = MAX_BACKOFF.min(2 * backoff);
             }
-        };
-        match timeout(self.options.group.timeout, Box::pin(rounds)).await {
-            Ok(answer) => answer,
-            Err(_) if self.table_for(&request)?.epoch == 0 => Err(unavailable(
-                "this node has not received the shard table from the other nodes yet",
-            )),
-            Err(_) => Err(failure.unwrap_or_else(|| unavailable(Error::Moving))),
+            sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(2 * backoff);
         }
+        Err(match self.table_for(&request)?.epoch {
+            0 => unavailable("this node has not received the shard table from the other nodes yet"),
+            _ => failure.unwrap_or_else(|| unavailable(Error::Moving)),
+        })
     }
 }
 

@@ -1,13 +1,13 @@
 //! Sharded maps.
 
-use std::{collections::BTreeMap, pin::pin};
+use std::{collections::BTreeMap, num::NonZeroU64, pin::pin, time::Duration};
 
 use aether_kv::{
     Error, ShardedMap,
     rpc::{Compare, EventType, KeyValue, RangeRequest, RequestOp, TxnRequest},
     sharded::{Layout, MAX_SHARDS, Table},
 };
-use aether_mesh::Node;
+use aether_mesh::{Node, Preset};
 use futures::{
     FutureExt as _, TryStreamExt as _,
     future::{join_all, try_join_all},
@@ -221,7 +221,7 @@ async fn a_split_resumes_after_each_restart() {
     let (node, mut map) = cluster(1, layout(1, 1)).await.remove(0);
     map.put_all(pairs(8000)).await.unwrap();
     map.split(0).await.unwrap();
-    for timeout in (0..).map(|round| std::time::Duration::from_millis(10 * round)) {
+    for timeout in (0..).map(|round| Duration::from_millis(10 * round)) {
         if tokio::time::timeout(timeout, pin!(settled(&map, 1, 2))).await.is_ok() {
             break;
         }
@@ -292,4 +292,22 @@ async fn a_node_notices_the_loss_of_a_shard_that_it_does_not_hold() {
     .await;
     members[1].1.clone().shutdown().await;
     assert!(first.check_remote_shards().await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_may_take_longer_over_a_slow_link_than_a_call_may() {
+    const RATE: usize = 100_000;
+    const SECONDS: usize = 12;
+    let slow = Node::builder(Preset::Local).mesh("kv");
+    let slow = slow.configure(|config| config.max_upload = NonZeroU64::new(RATE as u64));
+    let slow = slow.spawn().await.unwrap();
+    let map = ShardedMap::create(&slow, "test", layout(1, 1), options()).await.unwrap();
+    let value = "a".repeat(RATE * (SECONDS + 2));
+    map.put("key", &value).await.unwrap();
+
+    let mut hasty = options();
+    hasty.group.timeout = Duration::from_secs(SECONDS as u64);
+    let other = ShardedMap::join(&node().await, &map.ticket().await.unwrap(), hasty).await.unwrap();
+    settled(&other, 2, 1).await;
+    assert!(other.get("key").await.unwrap().unwrap().value == value);
 }

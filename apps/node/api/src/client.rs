@@ -29,6 +29,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of an ordinary request.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Timeout of a read or write by Raft. On a slow link, the node waits up to 140 seconds by default.
+pub(crate) const REPLICATED_TIMEOUT: Duration = Duration::from_secs(150);
+
 /// The longest URL that the HTTP library sends or accepts.
 const MAX_URL: usize = 65_534;
 
@@ -255,6 +258,11 @@ impl Client {
     /// Sends an ordinary request, and discards the response.
     pub(crate) async fn done(&self, request: RequestBuilder) -> Result<(), ClientError> {
         self.send(request.timeout(TIMEOUT)).await.map(drop)
+    }
+
+    /// Sends a read or write by Raft, and returns the response's body.
+    pub(crate) async fn replicated(&self, request: RequestBuilder) -> Result<Bytes, ClientError> {
+        self.bytes(request.timeout(REPLICATED_TIMEOUT)).await
     }
 
     pub(crate) async fn bytes(&self, request: RequestBuilder) -> Result<Bytes, ClientError> {

@@ -78,8 +78,7 @@ impl Client {
 
     /// Returns the value of a key. A missing key fails with status 404.
     pub async fn store_value(&self, store: &str, key: &str) -> Result<Bytes, ClientError> {
-        let request = self.to_stores(Method::GET, &[store, "keys", key])?.timeout(TIMEOUT);
-        self.send(request).await?.bytes().await.map_err(|error| self.broken(error))
+        self.replicated(self.to_stores(Method::GET, &[store, "keys", key])?).await
     }
 
     /// Sets a key.
@@ -89,12 +88,14 @@ impl Client {
         key: &str,
         value: Vec<u8>,
     ) -> Result<(), ClientError> {
-        self.done(self.to_stores(Method::PUT, &[store, "keys", key])?.body(value)).await
+        self.replicated(self.to_stores(Method::PUT, &[store, "keys", key])?.body(value))
+            .await
+            .map(drop)
     }
 
     /// Deletes a key, if it exists.
     pub async fn delete_from_store(&self, store: &str, key: &str) -> Result<(), ClientError> {
-        self.done(self.to_stores(Method::DELETE, &[store, "keys", key])?).await
+        self.replicated(self.to_stores(Method::DELETE, &[store, "keys", key])?).await.map(drop)
     }
 
     /// Writes a store's backup. The outer error comes from the node, and the inner one from the

@@ -15,7 +15,7 @@ use super::{
     batches::{TaskBatch, TaskBatchOutcome},
 };
 use crate::{
-    client::{Client, ClientError, Query, TIMEOUT},
+    client::{Client, ClientError, Query, REPLICATED_TIMEOUT, TIMEOUT},
     raft::{BackupFile, KvTicket},
     replication::kind::Cluster,
 };
@@ -58,7 +58,8 @@ impl Client {
         path: &[&str],
         body: &impl Serialize,
     ) -> Answer<T> {
-        self.json(self.to_broker(Method::POST, path, &[])?.json(body).timeout(2 * TIMEOUT)).await
+        self.json(self.to_broker(Method::POST, path, &[])?.json(body).timeout(REPLICATED_TIMEOUT))
+            .await
     }
 
     pub(super) async fn tell_broker(

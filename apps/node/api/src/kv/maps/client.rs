@@ -77,8 +77,7 @@ impl Client {
 
     /// Returns the value of a key. A missing key fails with status 404.
     pub async fn shardmap_value(&self, map: &str, key: &str) -> Result<Bytes, ClientError> {
-        let request = self.to_shardmaps(Method::GET, &[map, "keys", key])?;
-        self.send(request).await?.bytes().await.map_err(|error| self.broken(error))
+        self.replicated(self.to_shardmaps(Method::GET, &[map, "keys", key])?).await
     }
 
     /// Sets a key.
@@ -88,12 +87,14 @@ impl Client {
         key: &str,
         value: Vec<u8>,
     ) -> Result<(), ClientError> {
-        self.done(self.to_shardmaps(Method::PUT, &[map, "keys", key])?.body(value)).await
+        self.replicated(self.to_shardmaps(Method::PUT, &[map, "keys", key])?.body(value))
+            .await
+            .map(drop)
     }
 
     /// Deletes a key, if it exists.
     pub async fn delete_from_shardmap(&self, map: &str, key: &str) -> Result<(), ClientError> {
-        self.done(self.to_shardmaps(Method::DELETE, &[map, "keys", key])?).await
+        self.replicated(self.to_shardmaps(Method::DELETE, &[map, "keys", key])?).await.map(drop)
     }
 
     /// Creates a sharded map from a backup on the node's machine; with `replace`, replaces the
