@@ -108,6 +108,24 @@ impl Sandbox {
         Ok(())
     }
 
+    /// Limits the connections that were made to a port, in each direction, to so many kbit/s. They
+    /// share a queue of half a second.
+    pub(crate) fn narrow(self, port: u16, kilobits: u32) -> Result<()> {
+        let tc = |command: &str| tool("tc", &Vec::from_iter(command.split(' ')));
+        if !tc("qdisc show dev lo")?.contains("htb") {
+            tool("ip", &["link", "set", "lo", "mtu", "1500", "gso_max_size", "1500"])?;
+            tc("qdisc add dev lo root handle 1: htb")?;
+        }
+        for (end, number) in [("sport", 2 * port), ("dport", 2 * port + 1)] {
+            let class = format!("1:{number:x}");
+            tc(&format!("class replace dev lo parent 1: classid {class} htb rate {kilobits}kbit"))?;
+            tc(&format!("qdisc replace dev lo parent {class} bfifo limit {}", kilobits * 125 / 2))?;
+            let packets = format!("protocol ip u32 match ip {end} {port} 0xffff");
+            tc(&format!("filter add dev lo parent 1: {packets} flowid {class}"))?;
+        }
+        Ok(())
+    }
+
     /// Resets the TCP connections whose packets match an expression of nftables.
     pub(crate) fn refuse(self, packets: &str) -> Result<()> {
         let rule = format!("add rule inet chaos cuts {packets} reject with tcp reset");

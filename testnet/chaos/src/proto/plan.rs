@@ -42,6 +42,8 @@ pub(crate) struct Setting {
     pub(crate) founding: Founding,
     /// The node that runs the last release until its first planned restart.
     pub(crate) released: Option<usize>,
+    /// The rate of the links between nodes, in kbit/s, if they are narrow.
+    pub(crate) narrow: Option<u32>,
 }
 
 impl Setting {
@@ -195,7 +197,9 @@ impl Plan {
         steps.extend(
             setting.released.filter(|node| planner.members.contains(node)).map(Step::Restart),
         );
-        Self { seed, setting, steps, exercises: Vec::new() }
+        let is_narrow = planner.dice.one_in(4) && setting.released.is_none();
+        let narrow = is_narrow.then(|| planner.dice.pick(&[1000, 2000, 10_000]));
+        Self { seed, setting: Setting { narrow, ..setting }, steps, exercises: Vec::new() }
     }
 
     /// Draws a drill: the procedures of Raft's workloads, which consecutive seeds take in turn.
@@ -207,7 +211,8 @@ impl Plan {
         let mut dice = Dice::new(seed);
         let nodes = 3 + dice.below(2);
         let founding = Founding::Ticket;
-        let setting = Setting { workload, family, nodes, voters: 3, founding, released: None };
+        let setting =
+            Setting { workload, family, nodes, voters: 3, founding, released: None, narrow: None };
         let choices = [NewDisk, Replace, Resize, Resize, Rewind, LoseTwo];
         let exercises = (0..4).map(|_| dice.pick(&choices)).collect();
         Self { seed, setting, steps: Vec::new(), exercises }
@@ -245,7 +250,7 @@ fn draw_setting(dice: &mut Dice, workloads: &[(&'static str, Family)]) -> Settin
         3..6 if has_validators => Founding::Elections,
         _ => Founding::Ticket,
     };
-    Setting { workload, family, nodes, voters, founding, released }
+    Setting { workload, family, nodes, voters, founding, released, narrow: None }
 }
 
 /// Draws steps, and follows who is a member after each.
@@ -432,6 +437,7 @@ mod tests {
         assert!(sizes.into_iter().eq(1..=7));
         assert!(plans().any(|plan| plan.setting.voters < plan.setting.nodes));
         assert!(plans().any(|plan| plan.setting.released.is_some()));
+        assert!(plans().any(|plan| plan.setting.narrow.is_some()));
     }
 
     #[test]

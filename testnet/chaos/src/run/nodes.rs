@@ -18,6 +18,11 @@ impl Run {
         let mut machine = Machine::new(index, &self.programs.current, self.sandbox)?;
         machine.faketime.clone_from(&self.faketime);
         machine.set_clock(0)?;
+        if let Some((sandbox, kilobits)) = self.sandbox.zip(self.plan.setting.narrow)
+            && let Err(error) = sandbox.narrow(machine.port, kilobits)
+        {
+            self.clients.note(format!("the narrow link is left out: {error:#}"));
+        }
         Ok(machine)
     }
 
