@@ -326,6 +326,9 @@ pub struct SpacePeer {
     pub awaits_reply: bool,
     /// Whether the peer has lately rejected an entry whose time is ahead of the peer's clock.
     pub has_rejected_early: bool,
+    /// Whether entries that the peer had at the last comparison have yet to arrive.
+    #[serde(default)]
+    pub is_ahead: bool,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),

@@ -112,7 +112,8 @@ async fn join(node: &Connected, ticket: &str, timeout: Duration) -> anyhow::Resu
         tokio::time::sleep(QUIET).await;
         waited += QUIET;
         let later = node.explain(node.client.space(&space.id, false).await)?;
-        is_arriving = later.status.entries > space.status.entries;
+        is_arriving =
+            later.status.entries > space.status.entries || expects_more(node, &later).await;
         space = later;
         if !is_arriving && (space.status.entries > 0 || waited >= FIRST_ENTRY_TIMEOUT) {
             break;
@@ -132,6 +133,13 @@ async fn join(node: &Connected, ticket: &str, timeout: Duration) -> anyhow::Resu
         output::note("this node has another space of that name: refer to each by its id");
     }
     Ok(space)
+}
+
+/// Whether a peer has more to send. On a slow link, one large entry takes many seconds.
+async fn expects_more(node: &Connected, space: &types::Space) -> bool {
+    // Earlier releases don't say.
+    let Ok(sync) = node.client.space_sync(&space.id).await else { return false };
+    sync.warnings.is_empty() && sync.peers.iter().any(|peer| peer.is_ahead || peer.awaits_reply)
 }
 
 /// Prints the id of a space that was just created, joined or opened.

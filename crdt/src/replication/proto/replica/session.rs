@@ -106,6 +106,8 @@ pub struct SyncPeer {
     /// Whether the peer has rejected an entry since the last comparison, because the entry's time
     /// is ahead of the peer's clock.
     pub has_rejected_early: bool,
+    /// Whether entries that the peer had at the last comparison have yet to arrive.
+    pub is_ahead: bool,
 }
 
 impl Session {
@@ -181,6 +183,10 @@ impl<B: Base> Replica<B> {
             unacknowledged: session.sending.unacked.len(),
             awaits_reply: session.awaits_reply(),
             has_rejected_early: session.clock.is_some(),
+            is_ahead: session
+                .progress
+                .gaps
+                .is_peer_ahead(|feed| self.rows.get(feed).map_or(0, Row::top)),
         })
     }
 

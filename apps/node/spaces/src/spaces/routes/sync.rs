@@ -68,6 +68,7 @@ fn api_peer(peer: SyncPeer) -> SpacePeer {
         unacknowledged,
         awaits_reply,
         has_rejected_early,
+        is_ahead: peer.is_ahead,
         _non_exhaustive: (),
     }
 }

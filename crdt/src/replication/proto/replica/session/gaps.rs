@@ -10,7 +10,7 @@ use aether_core::Time;
 
 use crate::{log::proto::id::FeedId, replication::proto::sync::Reason};
 
-/// Maximum number of feeds tracked per session, about 80 bytes each.
+/// Maximum number of feeds tracked per session, about 130 bytes each.
 const MAX_GAPS: usize = 1024;
 /// The number of comparisons that must find a gap unchanged before it is reported.
 pub(super) const MIN_SIGHTINGS: u8 = 3;
@@ -47,6 +47,8 @@ pub(super) struct Gaps {
     feeds: BTreeMap<FeedId, Gap>,
     /// The fewest entries by which the replicas differed since the oldest gap opened.
     least_distance: u64,
+    /// The peer's highest entry numbers in the feeds in which it was ahead.
+    ahead: Vec<(FeedId, u64)>,
 }
 
 impl Gaps {
@@ -55,6 +57,8 @@ impl Gaps {
         let distances = differing.values().map(|tops| tops.ours.abs_diff(tops.theirs));
         let distance = distances.fold(0, u64::saturating_add);
         let is_catching_up = distance < self.least_distance;
+        let ahead = differing.iter().filter(|(_, tops)| tops.theirs > tops.ours).take(MAX_GAPS);
+        self.ahead = ahead.map(|(feed, tops)| (*feed, tops.theirs)).collect();
         let before = mem::take(&mut self.feeds);
         for (feed, tops) in differing.iter().take(MAX_GAPS) {
             let behind = tops.ours.min(tops.theirs);
@@ -68,6 +72,11 @@ impl Gaps {
         if self.feeds.values().all(|gap| gap.sightings == 1) {
             self.least_distance = distance;
         }
+    }
+
+    /// Whether the peer has shown entries beyond this replica's current `top` of their feed.
+    pub(super) fn is_peer_ahead(&self, top: impl Fn(&FeedId) -> u64) -> bool {
+        self.ahead.iter().any(|(feed, theirs)| *theirs > top(feed))
     }
 
     /// Records that an entry has crossed the link and was new to the side that is behind.
@@ -96,5 +105,21 @@ impl Gaps {
     /// Returns a feed in which the replicas stay different.
     pub(super) fn lasting(&self) -> Option<&FeedId> {
         self.feeds.iter().find_map(|(feed, gap)| gap.is_lasting.then_some(feed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_core::PublicKey;
+
+    use super::*;
+
+    #[test]
+    fn a_peer_is_ahead_until_all_that_it_has_shown_has_arrived() {
+        let feed = FeedId { author: PublicKey::from_bytes([1; 32]), incarnation: 1 };
+        let mut gaps = Gaps::default();
+        gaps.observe(Time::ZERO, &[(feed, Tops { ours: 1, theirs: 3 })].into());
+        gaps.advance(&feed, 2);
+        assert!(gaps.is_peer_ahead(|_| 2) && !gaps.is_peer_ahead(|_| 3));
     }
 }
