@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Builds what Aether is measured beside, for the bench: testnet/peers/build.sh [PROGRAM ...]
-# All of it, unless programs are named: peer-etcd peer-iroh-blobs peer-iroh-docs peer-libcachesim
-# peer-malachite peer-nats peer-openraft peer-tcp peer-duckdb peer-pyspark peer-bytewax.
+# All of it, unless programs are named: peer-etcd peer-iroh-blobs peer-iroh-docs peer-iroh-gossip
+# peer-libcachesim peer-malachite peer-nats peer-openraft peer-tcp peer-duckdb peer-pyspark
+# peer-bytewax.
 #
 # It goes into testnet/peers/target, where the bench looks for it, and installs nothing. One that
 # doesn't build is left out, and told of at the end.
@@ -20,7 +21,7 @@ script() {
 
 failed=()
 [ $# -gt 0 ] || set -- peer-tcp peer-nats peer-etcd peer-iroh-blobs peer-malachite peer-openraft \
-    peer-iroh-docs peer-libcachesim peer-duckdb peer-pyspark peer-bytewax
+    peer-iroh-docs peer-iroh-gossip peer-libcachesim peer-duckdb peer-pyspark peer-bytewax
 for program in "$@"; do
     echo "building $program" >&2
     case $program in

@@ -40,13 +40,16 @@ pub struct Options {
     /// Only check that the workload runs and is right: once, with little data, and without peers
     #[arg(long, conflicts_with_all = ["quick", "runs", "minutes", "trace"])]
     smoke: bool,
-    /// The program that `program`, `jobs` and `dashboard` start. The default is the variable
-    /// AETHER, or else `aether` in this program's folder
+    /// The program that `program`, `jobs`, `dashboard` and `distance` start. The default is the
+    /// variable AETHER, or else `aether` in this program's folder
     #[arg(long, value_name = "PROGRAM")]
     aether: Option<PathBuf>,
     /// The baseline of `program`. The default is the same program, which shows the noise
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
+    /// Run only the parts of `distance` whose names contain this, such as `home` or `far/blob`
+    #[arg(long, value_name = "PART", value_parser = distance::Parts::parse)]
+    only: Option<distance::Parts>,
     /// The edit history for `documents` and `crdt`: a sequential editing trace, plain or gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
@@ -215,7 +218,7 @@ impl ValueEnum for Workload {
             ),
             Self::Distance => Some(
                 PossibleValue::new("distance")
-                    .help("Stores, groups and blobs with 50 ms between the hosts, and packet loss"),
+                    .help("Stores, groups, blobs and topics on slow, long and lossy links"),
             ),
             #[cfg(feature = "evm")]
             Self::EvmGrowth => Some(PossibleValue::new("evm-growth").help(
@@ -266,6 +269,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         None => configured("AETHER", "aether")?,
     };
     let works = options.name.workloads();
+    anyhow::ensure!(options.only.is_none() || works == ["distance"], "--only is for `distance`");
     let runtime = match works {
         // Its validator runs in this process, and needs all cores.
         ["evm-growth"] => tokio::runtime::Runtime::new()?,
@@ -277,7 +281,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             report.fail(format!("{work}: {error:#}"));
         }
     }
-    if !options.smoke {
+    if !options.smoke && options.only.is_none() {
         report.complete(works);
     }
     if !report.rows().is_empty() {
@@ -339,7 +343,10 @@ async fn measure(
         "kv" => kv::measure(effort, report).await,
         "queue" => queue::measure(effort, report).await,
         "pipelines" => pipelines::measure(effort, report).await,
-        "distance" => distance::measure(effort, report).await,
+        "distance" => {
+            let parts = options.only.clone().unwrap_or_default();
+            distance::measure_parts(effort, aether, &parts, report).await;
+        }
         "cdn" if matches!(options.name, Workload::CdnHits) => {
             cdn::measure_hits(effort, report).await;
         }

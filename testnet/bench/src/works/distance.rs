@@ -1,8 +1,11 @@
-//! Stores, groups and blobs with 50 ms between the hosts, and 0.1 % of the packets lost.
+//! Aether on slow, long and lossy links.
 //!
-//! Each run has a network namespace of its own, in which `distance/link.py` delays and drops the
-//! packets between members. A client is beside its member. This needs Python 3, `unshare`, `ip`,
-//! and access to `/dev/net/tun`. TCP uses the machine's congestion control, which the report names.
+//! Each run has network namespaces of its own, in which `distance/link.py` delays and drops the
+//! packets between members. This needs Python 3, `unshare`, `nsenter`, `ip`, `nft`, access to
+//! `/dev/net/tun`, and a kernel with BBR.
+//!
+//! `distance/links.rs` measures the `aether` program on three links. The parts below measure the
+//! libraries on the far one: 50 ms, 0.1 % of the packets lost, and TCP with BBR.
 //!
 //! - **Store**: the members, clients and etcd of [`kv`]. A lone put is measured at each member; the
 //!   leader is the one with the lowest median, and the highest is a follower's.
@@ -14,19 +17,22 @@
 //!   which is the longest of a node's periods.
 
 mod idle;
+mod link;
+mod links;
 mod topic;
 
-use std::{fs, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use self::link::Link;
 use super::{
     Effort, blob, consensus, kv,
     runs::{self, Figure, Runs, compare, interleave},
     transfer,
 };
 use crate::{
-    process::{DEADLINE, output_within},
+    process::DEADLINE,
     report::{Report, Row},
     subjects::Transport,
 };
@@ -34,19 +40,44 @@ use crate::{
 pub(super) const WORK: &str = "distance";
 const AETHER: &str = "aether";
 
-const ROUND_TRIP_MS: f64 = 50.0;
-const LOSS: f64 = 0.001;
-const MEGABITS: f64 = 200.0;
+const ROUND_TRIP_MS: f64 = Link::Far.round_trip_ms();
+const LIBRARIES: &str = "libraries";
 
-/// Runs all benchmarks over distance.
+/// The parts that are to run: those whose names contain a text.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Parts(String);
+
+impl Parts {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let parts = Self(text.to_owned());
+        let names: Vec<_> = links::parts().chain([LIBRARIES.to_owned()]).collect();
+        match names.iter().any(|name| parts.has(name)) {
+            true => Ok(parts),
+            false => Err(format!("the parts are {}", names.join(", "))),
+        }
+    }
+
+    fn has(&self, name: &str) -> bool {
+        name.contains(&self.0)
+    }
+}
+
+pub(crate) async fn measure_parts(
+    effort: Effort,
+    aether: &Path,
+    parts: &Parts,
+    report: &mut Report,
+) {
+    links::measure(effort, aether, parts, report).await;
+    if parts.has(LIBRARIES) {
+        measure(effort, report).await;
+    }
+}
+
+/// Runs the benchmarks of the libraries over distance.
 pub async fn measure(effort: Effort, report: &mut Report) {
-    let control = fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control");
-    let conditions = format!(
-        "round trips of {ROUND_TRIP_MS} ms, {} % lost, {MEGABITS} Mbit/s, TCP by {}, durable, {}",
-        100.0 * LOSS,
-        control.unwrap_or_default().trim(),
-        effort.describe()
-    );
+    let conditions =
+        format!("{}, TCP by BBR, durable, {}", Link::Far.describe(), effort.describe());
     stores(effort, &conditions, report).await;
     group(effort, &conditions, report).await;
     consensus::load::measure_far(effort, &conditions, report).await;
@@ -56,8 +87,9 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     at_rest(effort, Transport::Tcp, "idle/tcp", report).await;
 }
 
-/// Runs a store, a group and a blob behind the link, each for a moment.
-pub(super) async fn smoke(report: &mut Report) {
+/// Runs the program, a store, a group and a blob behind a link, each for a moment.
+pub(super) async fn smoke(aether: &Path, report: &mut Report) {
+    links::smoke(aether, report).await;
     let store = kv::trial::Trial { subject: kv::trial::Subject::Aether, seconds: 3, seed: 0 };
     runs::check(WORK, StoreTrial(store), report).await;
     runs::check(WORK, GroupTrial { seconds: 1 }, report).await;
@@ -149,7 +181,7 @@ async fn at_rest(effort: Effort, transport: Transport, metric: &str, report: &mu
     let conditions =
         format!("5 nodes, {}, with IP headers, one run of {length:?}", transport.name());
     let deadline = DEADLINE + idle::WARM_UP + length;
-    let sent = far_within(deadline, WORK, &Trial::Idle(transport, length), 0).await;
+    let sent = Link::Far.run(deadline, WORK, &Trial::Idle(transport, length), 0).await;
     let sent = sent.inspect_err(|error| eprintln!("{WORK}: idle: {error:#}")).ok();
     let row =
         |subject, value| Row::new(WORK, subject, metric, UNIT, Some(value)).under(&conditions);
@@ -163,6 +195,7 @@ pub(crate) enum Trial {
     Group(consensus::load::Trial, u64),
     Topic(topic::Trial),
     Idle(Transport, Duration),
+    Link(links::Trial),
 }
 
 impl Trial {
@@ -174,6 +207,7 @@ impl Trial {
                 serde_json::to_string(&runs::Trial::run(trial, *seed).await?)?
             }
             Self::Topic(trial) => serde_json::to_string(&trial.sample().await?)?,
+            Self::Link(trial) => serde_json::to_string(&trial.sample().await?)?,
             Self::Idle(transport, length) => {
                 serde_json::to_string(&idle::bytes_per_second(*transport, *length).await?)?
             }
@@ -187,7 +221,7 @@ async fn far<S: DeserializeOwned>(
     trial: &impl Serialize,
     seed: u64,
 ) -> anyhow::Result<S> {
-    far_within(DEADLINE, work, trial, seed).await
+    Link::Far.run(DEADLINE, work, trial, seed).await
 }
 
 /// Searches for a group's highest rate behind the link.
@@ -195,23 +229,7 @@ pub(super) async fn far_group(
     trial: consensus::load::Trial,
     seed: u64,
 ) -> anyhow::Result<consensus::load::Sample> {
-    far_within(Duration::from_secs(900), WORK, &Trial::Group(trial, seed), seed).await
-}
-
-async fn far_within<S: DeserializeOwned>(
-    deadline: Duration,
-    work: &str,
-    trial: &impl Serialize,
-    seed: u64,
-) -> anyhow::Result<S> {
-    // With a process namespace, all members end with a run that is killed.
-    let namespaces = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
-    let python = ["python3", "-c", include_str!("distance/link.py")];
-    let mut arguments: Vec<_> = namespaces.into_iter().chain(python).map(str::to_owned).collect();
-    arguments.extend([ROUND_TRIP_MS, LOSS, MEGABITS, seed as f64].map(|value| value.to_string()));
-    arguments.push(std::env::current_exe()?.display().to_string());
-    arguments.extend([work.to_owned(), "--trial".to_owned(), serde_json::to_string(trial)?]);
-    output_within(deadline, Path::new("unshare"), &arguments).await
+    Link::Far.run(Duration::from_secs(900), WORK, &Trial::Group(trial, seed), seed).await
 }
 
 #[derive(Debug)]

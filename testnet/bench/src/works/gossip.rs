@@ -1,4 +1,5 @@
-//! Topics compared with plain gossipsub: throughput, latency, bytes, CPU time and memory.
+//! Topics compared with plain gossipsub: throughput, latency, bytes, CPU time and memory. The
+//! throughput of small messages is also compared with iroh-gossip.
 //!
 //! Eight nodes in one process, fully connected over loopback, subscribe to one topic; node 0
 //! publishes. Each run is a fresh process, and the subjects alternate.
@@ -13,6 +14,7 @@
 //! - **CPU** covers the whole process during the load: the publisher, the receivers, and the
 //!   benchmark's own bookkeeping, which is the same for both subjects.
 
+pub(super) mod iroh;
 pub mod trial;
 
 use trial::{Load, Sample, Trial};
@@ -50,6 +52,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         }
         bench.latency(report).await;
     }
+    Bench { effort, transport: Transport::Quic }.beside_iroh(report).await;
 }
 
 /// The figures of a throughput run, starting with the throughput itself.
@@ -105,6 +108,23 @@ impl Bench {
             let express = express.row(EXPRESS, &metric("-express"), &conditions, figure);
             compare(report, base, [batched, express]);
         }
+    }
+
+    async fn beside_iroh(self, report: &mut Report) {
+        const METRIC: &str = "throughput-64-beside-iroh-gossip/quic";
+        const DELIVERIES: Figure<iroh::Sample> =
+            ("throughput", "deliveries/s", |sample| sample.rate * (NODES - 1) as f64);
+        let seconds = if self.effort.quick { 1 } else { 3 };
+        let load = Load::Throughput { seconds: seconds as f64, window: None };
+        let mut aether = [self.trial(Subject::Aether, 64, load)];
+        let mut iroh = [runs::Runs::new(WORK, iroh::Trial { nodes: NODES, seconds })];
+        for _ in 0..self.effort.runs {
+            interleave(1, &mut aether, report).await;
+            interleave(1, &mut iroh, report).await;
+        }
+        let conditions = format!("{NODES} nodes, one process, {}", self.effort.describe());
+        let base = iroh[0].row("iroh-gossip", METRIC, &conditions, DELIVERIES);
+        compare(report, base, [aether[0].row(AETHER, METRIC, &conditions, THROUGHPUT[0])]);
     }
 
     fn trial(self, subject: Subject, size: usize, load: Load) -> Runs {

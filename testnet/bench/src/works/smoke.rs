@@ -79,7 +79,7 @@ pub(crate) async fn check(
         }
         "jobs" => jobs::smoke(aether, report).await?,
         "pipelines" => pipelines::smoke(report).await,
-        "distance" => distance::smoke(report).await,
+        "distance" => distance::smoke(aether, report).await,
         other => anyhow::bail!("unknown workload {other}"),
     }
     Ok(())

@@ -1,11 +1,12 @@
 //! What nodes at rest send.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use aether_mesh::{Node, Preset};
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use tokio::time::sleep;
 
+use super::link::carried_bytes;
 use crate::subjects::Transport;
 
 const NODES: u32 = 5;
@@ -27,20 +28,11 @@ pub(super) async fn bytes_per_second(
         nodes.push(builder.seeds(seeds).spawn().await?);
     }
     sleep(WARM_UP).await;
-    let before = sent_bytes()?;
+    let before = carried_bytes("self", "far")?;
     sleep(length).await;
-    let sent = sent_bytes()? - before;
+    let sent = carried_bytes("self", "far")? - before;
     for node in &nodes {
         ensure!(node.members().await?.len() == nodes.len() - 1, "a node lacks members");
     }
     Ok(sent as f64 / length.as_secs_f64() / f64::from(NODES))
-}
-
-/// Returns the bytes that have entered the link.
-fn sent_bytes() -> anyhow::Result<u64> {
-    let devices = fs::read_to_string("/proc/net/dev")?;
-    let counters = devices.lines().find_map(|line| line.trim_start().strip_prefix("far:"));
-    // Eight counters of what was received come first.
-    let sent = counters.and_then(|counters| counters.split_whitespace().nth(8));
-    Ok(sent.context("this trial must run behind the link")?.parse()?)
 }

@@ -70,7 +70,7 @@ impl Client {
         self.call("Put", &request).await
     }
 
-    pub(super) async fn get(self, key: Bytes) -> anyhow::Result<()> {
+    pub(crate) async fn get(self, key: Bytes) -> anyhow::Result<()> {
         self.call("Range", &RangeRequest { key, ..RangeRequest::default() }).await
     }
 
@@ -93,7 +93,7 @@ impl Client {
 }
 
 /// Keeps one call in flight per client, and returns the calls per second after a warm-up.
-pub(super) async fn rate<C: Clone + Send + 'static, F>(
+pub(crate) async fn rate<C: Clone + Send + 'static, F>(
     clients: impl Iterator<Item = C>,
     (seconds, seed): (u64, u64),
     call: fn(C, &mut ChaCha8Rng) -> F,
