@@ -104,6 +104,9 @@ async fn main() -> anyhow::Result<()> {
     }
     publisher.send(0).await?;
     let rate = (publisher.sent - delays.count()) as f64 / start.elapsed().as_secs_f64();
+    for router in routers {
+        router.shutdown().await?;
+    }
     peer_sample::print(&serde_json::json!({ "rate": rate, "delay": delays.millis(0.5) }))
 }
 
