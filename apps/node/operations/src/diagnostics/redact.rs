@@ -45,7 +45,8 @@ impl Redactor {
         // Tickets come first, since a password such as `aether` would take their prefix away.
         let text = replace_runs(text, is_in_word, hide_ticket);
         let text = self.secrets.iter().fold(text, |text, secret| text.replace(secret, HIDDEN));
-        replace_runs(&text, is_in_url, hide_in_url)
+        let text = replace_runs(&text, is_in_url, hide_in_url);
+        replace_runs(&text, is_in_url, hide_query)
     }
 
     pub(super) fn json(&self, value: &mut Value) {
@@ -95,6 +96,12 @@ fn hide_in_url(word: &str) -> Option<String> {
     })
 }
 
+/// Hides the query of a path that stands without its scheme, as a request's does.
+fn hide_query(word: &str) -> Option<String> {
+    let (path, query) = word.split_once('?')?;
+    (path.contains('/') && !query.is_empty()).then(|| format!("{path}?{HIDDEN}"))
+}
+
 fn hide_ticket(word: &str) -> Option<String> {
     if word.len() < MIN_TICKET {
         return None;
@@ -127,6 +134,8 @@ mod tests {
             ("at \"https://ann:p@s/s@example.org/a\" ä", "at \"https://(hidden)@example.org/a\" ä"),
             ("http://example.org/a?key=1 b", "http://example.org/a?(hidden) b"),
             ("http://example.org/?to=a@b&key=1", "http://(hidden)"),
+            ("path=/reset?token=1 status=200", "path=/reset?(hidden) status=200"),
+            ("/in?token=1&next=http://example.org/", "/in?(hidden)"),
         ] {
             assert_eq!(redactor.text(text), shown);
         }
