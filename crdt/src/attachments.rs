@@ -7,6 +7,8 @@
 //! 3. **Ids and content go only to peers that may read the space.** See `members` and `serving`.
 //! 4. **Content is durable before its name is written, and is deleted after its last name is
 //!    gone.** A kill in between leaves a file without a name, which the next start deletes.
+//! 5. **A private space stores and sends ciphertext**, and lists it for keepers. See `cipher` and
+//!    `mirror`.
 //!
 //! A space without files costs one sleeping task. A space whose files are all here sends nothing.
 
@@ -14,6 +16,8 @@ pub mod proto;
 
 #[cfg(feature = "net")]
 mod archive;
+#[cfg(feature = "net")]
+mod cipher;
 #[cfg(feature = "net")]
 mod content;
 #[cfg(feature = "net")]
@@ -33,6 +37,8 @@ mod holders;
 #[cfg(feature = "net")]
 mod members;
 #[cfg(feature = "net")]
+mod mirror;
+#[cfg(feature = "net")]
 mod record;
 #[cfg(feature = "net")]
 mod service;
@@ -42,6 +48,7 @@ mod serving;
 #[cfg(feature = "net")]
 pub(crate) use self::{
     archive::{FileImport, export_files},
+    record::MAP as NAMES_MAP,
     service::Service,
 };
 #[cfg(feature = "net")]

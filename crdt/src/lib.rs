@@ -36,6 +36,7 @@
 //!   [`Document::replace_text`] merges a text that was edited outside the document.
 //! - [`Space::contents`] and [`Space::watch_contents`]: list and watch all maps and documents.
 //! - [`Attachments`]: files that follow to the replicas, and to nobody else.
+//! - [`Mode::Private`] and [`People`]: encrypted spaces, keepers, devices and recovery.
 //! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
 //! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is sharded across the members of a
 //!   space.
@@ -81,6 +82,7 @@
 //! | `documents` | Automerge documents: edits, text merges, undo, drafts and snapshots |
 //! | `presence` | ephemeral state of online peers, and cursors |
 //! | `partitioned` | maps that are sharded across members |
+//! | `people` | people, their devices and keepers, invites, and changes of members |
 //! | `spaces` | creating, joining, closing, exporting and compacting spaces |
 //! | `document` | re-exports of the types that read and edit a document |
 //! | `proto` | re-exports of the pure protocols |
@@ -92,6 +94,7 @@ mod log;
 #[cfg(feature = "net")]
 mod maps;
 mod partitioned;
+mod people;
 mod presence;
 pub mod proto;
 mod replication;
@@ -118,6 +121,10 @@ pub use self::{
         PartitionStatus, PartitionedMap, ScanCursor, ScanPage,
         proto::{Level, Partitioning, PartitioningError},
     },
+    people::{
+        Invite, Participant, People, PeopleError, Person, PersonName, PersonNode, PersonSpace,
+        SpaceReport, Words, WordsError, proto::NodeKind,
+    },
     presence::{
         Cursor, CursorPosition, Presence, PresenceChanges, PresenceError, PresenceEvent, Present,
     },
@@ -127,7 +134,7 @@ pub use self::{
         SyncPeer, SyncState, Ticket, TicketError, TicketMesh, WriteFailed, repair_spaces,
     },
     spaces::{
-        ClosedSpace, CompactError, CompactProgress, Compacted, ExportError, ExportProgress,
-        ImportError, Imported, Spaces,
+        ClosedSpace, CompactError, CompactProgress, Compacted, CopySpaceError, ExportError,
+        ExportProgress, ImportError, Imported, Spaces,
     },
 };

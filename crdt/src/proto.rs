@@ -18,6 +18,7 @@
 //! - [`replica`]: a replica of a space, which ingests, writes and syncs entries.
 //! - [`presence`]: ephemeral state that online peers publish about themselves.
 //! - [`attachments`]: the names of files, and the requests for them.
+//! - [`people`]: the cards that list a person's devices and keepers.
 //! - [`archive`]: a whole space in one file.
 //! - [`partitions`]: maps that are split among members: ownership and maintenance.
 //! - [`document`]: Automerge documents: change validation, reading, writing, undo and lifecycle.
@@ -32,6 +33,7 @@ pub use crate::{
         time,
     },
     partitioned::proto as partitions,
+    people::proto as people,
     presence::proto as presence,
     replication::proto::{replica, sync},
 };

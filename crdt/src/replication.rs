@@ -2,6 +2,8 @@
 //! `Space` handle through which collections access a replica.
 
 #[cfg(feature = "net")]
+mod changed;
+#[cfg(feature = "net")]
 mod deflate;
 #[cfg(feature = "net")]
 mod error;
@@ -34,6 +36,16 @@ mod task_set;
 mod ticket;
 
 #[cfg(feature = "net")]
+pub(crate) use self::{
+    changed::ChangedSpaces,
+    handle::{DriverHandle, LOAD_BUDGET_MIB},
+    link::tag,
+    request::{Request, SpaceEvent, SpaceShared, Writer, Written},
+    storage::{FeedTable, SpaceSnapshot, SpaceStore},
+    task::{PartitionRequest, PresenceRequest, is_visible, owner_key, wall},
+    task_set::{EventSource, TaskSet},
+};
+#[cfg(feature = "net")]
 pub use self::{
     error::OpenError,
     proto::replica::{SyncError, SyncPeer},
@@ -43,13 +55,4 @@ pub use self::{
     status::{FeedTip, Member, Status, SyncState},
     task::{REPAIRED, RepairError, RepairProgress, Repaired, StartError, repair_spaces},
     ticket::{Ticket, TicketError, TicketMesh},
-};
-#[cfg(feature = "net")]
-pub(crate) use self::{
-    handle::{DriverHandle, LOAD_BUDGET_MIB},
-    link::tag,
-    request::{Request, SpaceEvent, SpaceShared, Writer, Written},
-    storage::{FeedTable, SpaceSnapshot, SpaceStore},
-    task::{PartitionRequest, PresenceRequest, is_visible, owner_key, wall},
-    task_set::{EventSource, TaskSet},
 };

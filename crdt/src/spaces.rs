@@ -2,6 +2,7 @@
 
 mod archives;
 mod compaction;
+mod copy;
 mod partitioned;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 pub use self::{
     archives::{ExportError, ExportProgress, ImportError, Imported},
     compaction::{CompactError, CompactProgress, Compacted},
+    copy::CopySpaceError,
 };
 use crate::{
     attachments::{AttachmentConfig, Service},
@@ -21,6 +23,7 @@ use crate::{
         space::{Genesis, Mode},
     },
     partitioned::Maps,
+    people::{People, PeopleError},
     replication::{
         DriverHandle, OpenError, Request, Space, SpaceShared, StartError, Ticket, owner_key,
     },
@@ -62,11 +65,17 @@ impl Spaces {
         let closed = spaces.closed().await.map_err(|_| StartError::Closed)?;
         let all = open.iter().map(Space::id).chain(closed.iter().map(ClosedSpace::id)).collect();
         Service::start(&spaces.driver, config, all).await?;
+        People::start(&spaces.driver).await?;
         for space in open {
             Service::follow(&space);
             spaces.resume_map(&space).await;
         }
         Ok(spaces)
+    }
+
+    /// Returns this node's person, and the people for whom it keeps spaces.
+    pub fn people(&self) -> People {
+        People::new(Arc::clone(&self.driver))
     }
 
     /// Creates a space that everyone with its [ticket](Space::ticket) may read and write. Names
@@ -80,11 +89,18 @@ impl Spaces {
 
     /// Creates a space that restricts [writing](Mode::Readable), or also [reading](Mode::Granted).
     /// Only this node has the owner key. The node becomes an admin, and can [grant](Space::grant)
-    /// roles to others.
+    /// roles to others. A [private](Mode::Private) space is owned by this node's [person](People)
+    /// instead, if it has one, and all of their devices become admins.
     ///
     /// # Errors
     /// The name is longer than 255 bytes, the mode isn't supported, or the disk fails.
     pub async fn create_as(&self, name: &str, mode: Mode) -> Result<Space, OpenError> {
+        if mode == Mode::Private
+            && let Some(space) =
+                self.people().create_space(name).await.map_err(PeopleError::into_open_error)?
+        {
+            return Ok(space);
+        }
         self.create_with(name, mode, false).await
     }
 
@@ -112,10 +128,18 @@ impl Spaces {
     /// Joins the space that a ticket names. Its contents arrive as soon as a member that has them
     /// is reachable. Joining again returns the same space.
     ///
+    /// With an [invite](Space::invite) for a ticket, it first gets its role from the inviting node.
+    ///
     /// # Errors
     /// The ticket is invalid, the space's mode isn't supported, or the disk fails.
     pub async fn join(&self, ticket: &str) -> Result<Space, OpenError> {
-        self.join_with(&Ticket::decode(ticket)?, false).await
+        let redeemed = self.people().redeem(ticket).await.map_err(PeopleError::into_open_error)?;
+        let Some(ticket) = redeemed else {
+            return self.join_with(&Ticket::decode(ticket)?, false).await;
+        };
+        let space = self.join_with(&ticket, false).await?;
+        Box::pin(space.receive_grant(ticket.issuer())).await;
+        Ok(space)
     }
 
     /// Joins a space, optionally as the control space of a partitioned map.
@@ -263,6 +287,11 @@ pub struct ClosedSpace {
 }
 
 impl ClosedSpace {
+    /// Returns the space's genesis.
+    pub const fn genesis(&self) -> &Genesis {
+        &self.genesis
+    }
+
     /// Returns the space's id.
     pub const fn id(&self) -> SpaceId {
         self.genesis.space_id()

@@ -21,10 +21,11 @@ pub(crate) fn export_files<E: From<AttachmentError>>(
     let files = Service::files_of(space);
     files.disk().load(files.space())?;
     let mut held = BTreeSet::new();
-    for named in record::scan(rows, &files.space().feeds, "") {
-        let here = named?.into_iter().filter(|file| files.holding(file) != Holding::Missing);
-        held.extend(here.map(|file| (file.id, file.size)));
-    }
+    record::visit_held(rows, &files.space().feeds, |file| {
+        if files.holding(&file) != Holding::Missing {
+            held.insert((file.id, file.stored_size()));
+        }
+    })?;
     // All are leased first, so that a file that is replaced during the export is still in it.
     let leases = held.into_iter().map(|(id, size)| files.disk().lease(files.space(), id, size));
     for lease in leases.collect::<Result<Vec<_>, _>>()? {

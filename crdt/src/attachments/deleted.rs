@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use aether_core::BlobId;
 
-use super::record;
+use super::record::{self, List};
 use crate::log::proto::{
     id::{EntryId, Position},
     rows::Rows,
-    store::EntryStore,
+    store::{EntryStore, opened_late},
 };
 
 /// The entries that have named each file, up to a position.
@@ -19,15 +19,22 @@ use crate::log::proto::{
 pub(super) struct Namings {
     entries: BTreeMap<BlobId, Vec<EntryId>>,
     read: Option<Position>,
+    /// When entries were last opened late, and which lists were read.
+    view: (Position, &'static [List]),
 }
 
 impl Namings {
     /// Reads the new entries, and forgets the discarded ones.
     pub(super) fn update<R: Rows>(&mut self, store: &EntryStore<R>) -> Result<(), R::Error> {
+        let lists = List::to_hold(store.rows())?;
+        let view = (opened_late(store.rows())?, lists);
+        if self.view != view {
+            *self = Self { view, ..Self::default() };
+        }
         for found in store.order(self.read.unwrap_or(Position::ZERO)) {
             let (at, local, tip) = found?;
             if let Some(entry) = store.entry(local, tip)? {
-                for id in record::named_in(&entry) {
+                for id in lists.iter().flat_map(|list| record::named_in(*list, &entry)) {
                     self.entries.entry(id).or_default().push(entry.header().id());
                 }
             }

@@ -57,6 +57,9 @@ pub enum AttachmentError {
     /// The file, of this many bytes, is too large to be returned in one piece.
     #[error("the attachment has {0} bytes, and one read returns at most 64 MiB: use `open`")]
     TooLarge(u64),
+    /// The content doesn't open with the key that its author gave.
+    #[error("attachment {0:?} can't be decrypted: its author has to add it again")]
+    Decrypt(String),
     /// The reader of the content failed.
     #[error("failed to read the file's content")]
     Source(#[source] io::Error),

@@ -54,7 +54,7 @@ pub(super) struct Followed {
     pub(super) fetch: Notify,
     pub(super) sweep_warning: Mutex<Option<String>>,
     pub(super) fetch_warning: Mutex<Option<String>>,
-    namings: Mutex<Namings>,
+    pub(super) namings: Mutex<Namings>,
 }
 
 impl Followed {
@@ -104,7 +104,7 @@ impl Files {
     }
 
     pub(super) fn holding(&self, file: &Attachment) -> Holding {
-        let believed = self.disk().ledger().holding(self.id(), file.id, file.size);
+        let believed = self.disk().ledger().holding(self.id(), file.id, file.stored_size());
         if believed != Holding::Missing && self.disk().is_absent(self.id(), file.id) {
             self.followed.sweep.notify_one();
             return Holding::Missing;
@@ -157,11 +157,9 @@ impl Files {
     }
 
     /// Visits all files as of one moment, and returns the rows of that moment. Blocks.
-    pub(super) fn visit(&self, mut visit: impl FnMut(Attachment)) -> Result<SpaceSnapshot> {
+    pub(super) fn visit(&self, visit: impl FnMut(Attachment)) -> Result<SpaceSnapshot> {
         let rows = self.space().storage.snapshot(self.node.store().snapshot())?;
-        for files in record::scan(&rows, &self.space().feeds, "") {
-            files?.into_iter().for_each(&mut visit);
-        }
+        record::visit_held(&rows, &self.space().feeds, visit)?;
         Ok(rows)
     }
 
@@ -193,7 +191,7 @@ impl Files {
             }
             if self.wants(&file) {
                 let hasher = wanted.get_or_insert_with(|| WANTED.hasher());
-                hasher.update(file.id.as_bytes()).update(&file.size.to_be_bytes());
+                hasher.update(file.id.as_bytes()).update(&file.stored_size().to_be_bytes());
             }
         })?;
         if !unnamed.is_empty() && !record::is_whole(&rows, &self.space().feeds)? {
@@ -211,6 +209,10 @@ impl Files {
         read_at: u64,
     ) -> Result<bool> {
         let mut store = EntryStore::open(Overlay::new(rows))?;
+        if self.space().genesis.is_private() && !store.stale().is_empty() {
+            // Names whose keys came late show only after the rebuild.
+            return Ok(false);
+        }
         for id in record::set_aside(&mut store, self.node.secret_key().public())? {
             unnamed.remove(&id);
         }
@@ -240,7 +242,8 @@ impl Files {
 
     /// Makes room for a file, and returns a handle that fetches no more than that.
     pub(super) async fn lease(&self, file: &Attachment) -> Result<(Arc<Lease>, Blobs)> {
-        let Attachment { id, size, .. } = *file;
+        let id = file.id;
+        let size = file.stored_size();
         let lease = self.blocking(move |files| files.disk().lease(files.space(), id, size)).await?;
         let blobs = self.transfers(&lease.folder).blobs().at_most(size).look_for(PATIENCE);
         Ok((Arc::new(lease), blobs))
@@ -258,7 +261,7 @@ impl Files {
     pub(super) async fn keep(&self, file: &Attachment, holder: Option<PeerId>) -> Result<()> {
         let (lease, blobs) = self.lease(file).await?;
         let download = holder.into_iter().fold(blobs.get(file.id), |get, peer| get.from(peer));
-        if download.await.map_err(|error| fetch_error(file, error))? != file.size {
+        if download.await.map_err(|error| fetch_error(file, error))? != file.stored_size() {
             return Err(file.unavailable());
         }
         self.set_kept(lease, true).await

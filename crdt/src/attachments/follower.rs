@@ -13,7 +13,7 @@ use super::{
     error::{AttachmentError, Result},
     files::Files,
     proto::{Holding, MAX_ASKED, Request},
-    record::{self, Attachment},
+    record::{self, Attachment, List},
 };
 
 /// Bounds on the pause after reading all names, which lasts twenty times as long as the reading.
@@ -31,6 +31,7 @@ pub(super) async fn run(files: Files) {
     tokio::select! {
         _ = keep_sweeping(&files) => {}
         () = keep_fetching(&files) => {}
+        _ = keep_mirroring(&files), if files.space().genesis.is_private() => {}
     }
     files.service.forget(files.id());
 }
@@ -70,6 +71,23 @@ async fn keep_sweeping(files: &Files) -> Result<()> {
             () = files.followed.sweep.notified() => {}
             () = sleep(FIRST_RETRY), if !is_done => {}
         }
+    }
+}
+
+/// Mends the list for keepers a while after each change, until the space is closed.
+#[expect(clippy::disallowed_methods, reason = "writers shouldn't all mend it at once")]
+async fn keep_mirroring(files: &Files) -> Result<()> {
+    let mut events = files.space().events.subscribe();
+    loop {
+        sleep(MAX_PAUSE.mul_f64(0.5 + rand::random::<f64>())).await;
+        if files.members().may_write().await {
+            let permit = files.service.scans.acquire().await;
+            // The sweep meets the same errors, and reports them.
+            let edits = files.blocking(Files::mirror_edits).await.unwrap_or_default();
+            drop(permit);
+            files.members().edit(edits).await;
+        }
+        files.changed(&mut events).await?;
     }
 }
 
@@ -148,12 +166,19 @@ impl Failures {
     }
 }
 
-/// Tries each wanted file once, a page of names at a time.
 async fn fetch_once(files: &Files, failures: &mut Failures) -> Result<()> {
+    for list in List::to_hold(&files.space().storage)? {
+        fetch_list(files, *list, failures).await?;
+    }
+    Ok(())
+}
+
+/// Tries each wanted file once, a page of names at a time.
+async fn fetch_list(files: &Files, list: List, failures: &mut Failures) -> Result<()> {
     let mut from = String::new();
     loop {
         let permit = files.service.scans.acquire().await;
-        let page = files.blocking(move |files| wanted_from(files, &from)).await?;
+        let page = files.blocking(move |files| wanted_from(files, list, &from)).await?;
         drop(permit);
         let Some(last) = page.last() else { return Ok(()) };
         from = format!("{}\0", last.name);
@@ -168,9 +193,9 @@ async fn fetch_once(files: &Files, failures: &mut Failures) -> Result<()> {
     }
 }
 
-fn wanted_from(files: &Files, from: &str) -> Result<Vec<Attachment>> {
+fn wanted_from(files: &Files, list: List, from: &str) -> Result<Vec<Attachment>> {
     let mut page = Vec::new();
-    for named in record::scan(&files.space().storage, &files.space().feeds, from) {
+    for named in record::scan(list, &files.space().storage, &files.space().feeds, from) {
         page.extend(named?.into_iter().filter(|file| files.wants(file)));
         if page.len() >= MAX_ASKED {
             break;
@@ -188,7 +213,7 @@ async fn locate(
     let mut found = Vec::new();
     let mut sought = Vec::new();
     for file in wanted {
-        let needed = files.disk().ledger().needed(files.id(), file.id, file.size);
+        let needed = files.disk().ledger().needed(files.id(), file.id, file.stored_size());
         let room = files.disk().ledger().check_room(files.id(), needed);
         match room {
             Err(full) => failures.note(Err(AttachmentError::full(full))),
@@ -196,7 +221,8 @@ async fn locate(
             Ok(()) => found.push((file.clone(), None)),
         }
     }
-    let ask = Request::Ask(files.id(), sought.iter().map(|file| (file.id, file.size)).collect());
+    let ask =
+        Request::Ask(files.id(), sought.iter().map(|file| (file.id, file.stored_size())).collect());
     let _permit = files.service.searches.acquire().await;
     let holders = files.holders(&ask, Holding::Cached, 1).await;
     for (file, mut holders) in sought.into_iter().zip(holders) {
@@ -216,7 +242,7 @@ async fn locate(
 async fn download(files: &Files, file: Attachment, holder: Option<PeerId>) -> Result<()> {
     let _permit = files.service.downloads.acquire().await;
     let unnamed = async {
-        while record::get(files.space(), &file.name)?.contains(&file) {
+        while record::get(file.list, files.space(), &file.name)?.contains(&file) {
             sleep(FIRST_RETRY).await;
         }
         // It may have another name now.

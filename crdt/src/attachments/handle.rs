@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use tokio_util::bytes::Bytes;
 
 use super::{
+    cipher::{self, FileKey},
     content::AttachmentContent,
     disk::{Lease, Upload, lock},
     error::{AttachmentError, Result},
@@ -19,11 +20,14 @@ use super::{
         Holding, Request, is_media_type,
         ledger::{Full, Ledger, Verdict},
     },
-    record::{self, Attachment},
+    record::{self, Attachment, List},
     service::Service,
 };
 use crate::{
-    log::proto::{id::Position, map::Action},
+    log::proto::{
+        id::Position,
+        map::{Action, Edit},
+    },
     maps::Watch,
     replication::{Space, WriteFailed},
 };
@@ -95,10 +99,14 @@ impl Attachments {
         mut content: Box<dyn Read + Send>,
     ) -> BoxFuture<'static, Result<Attachment>> {
         Box::pin(async move {
-            let (lease, size) =
+            let (lease, size, key) =
                 self.files.blocking(move |files| upload(files, &mut content)).await?;
-            let file = Attachment { name, media_type, id: lease.id, size };
-            let written = self.space.edit(vec![file.put()?]).await;
+            let file = Attachment { name, media_type, id: lease.id, size, key, list: List::Names };
+            let mut edits = vec![file.put()?];
+            if file.key.is_some() {
+                edits.push(file.for_keepers().put()?);
+            }
+            let written = self.replace(&file.name, edits).await;
             drop(lease);
             self.files.followed.sweep.notify_one();
             written?;
@@ -108,7 +116,17 @@ impl Attachments {
 
     /// Removes a name, with all of its files that this node has seen. An absent name is no error.
     pub async fn remove(&self, name: &str) -> Result<()> {
-        self.space.edit(vec![record::edit(name, Action::Remove)?]).await?;
+        self.replace(name, vec![record::edit(List::Names, name, Action::Remove)?]).await
+    }
+
+    /// Writes edits that replace a name's files, and tells keepers to free those.
+    async fn replace(&self, name: &str, mut edits: Vec<Edit>) -> Result<()> {
+        if self.space.genesis().is_private() {
+            for old in self.all(name)? {
+                edits.push(old.for_keepers().remove()?);
+            }
+        }
+        self.space.edit(edits).await?;
         Ok(())
     }
 
@@ -123,7 +141,7 @@ impl Attachments {
 
     /// Returns all files that were put under this name concurrently, the latest last.
     pub fn all(&self, name: &str) -> Result<Vec<Attachment>> {
-        record::get(self.files.space(), name)
+        record::get(List::Names, self.files.space(), name)
     }
 
     /// Returns up to `limit` files whose names start with `prefix` and come after `after`, ordered
@@ -131,7 +149,7 @@ impl Attachments {
     pub fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Attachment>> {
         let next = after.map(|after| format!("{after}\0")).unwrap_or_default();
         let space = self.files.space();
-        record::scan(&space.storage, &space.feeds, prefix.max(next.as_str()))
+        record::scan(List::Names, &space.storage, &space.feeds, prefix.max(next.as_str()))
             .filter_map(|named| named.map(|mut files| files.pop()).transpose())
             .take_while(|file| !matches!(file, Ok(file) if !file.name.starts_with(prefix)))
             .take(limit)
@@ -196,6 +214,9 @@ impl Attachments {
 
     /// Deletes content that has no name and isn't in use now, instead of within a few seconds.
     pub async fn sweep(&self) -> Result<()> {
+        if self.space.genesis().is_private() && self.files.members().may_write().await {
+            self.space.edit(self.files.blocking(Files::mirror_edits).await?).await?;
+        }
         self.files.blocking(Files::sweep).await.map(drop)
     }
 
@@ -226,21 +247,31 @@ impl fmt::Debug for Attachments {
     }
 }
 
-/// Stores content, and returns its lease and size. Blocks.
-fn upload(files: &Files, content: &mut impl Read) -> Result<(Lease, u64)> {
+/// Stores content, and returns its lease, its size and the key that encrypts it. Blocks.
+fn upload(files: &Files, content: &mut impl Read) -> Result<(Lease, u64, Option<FileKey>)> {
+    let key = files.space().genesis.is_private().then(FileKey::generate).transpose()?;
+    let limit = if key.is_some() { cipher::CHUNK } else { CHUNK };
     let mut upload = Upload::begin(files.disk(), files.space())?;
     let mut chunk = Vec::new();
-    while content.take(CHUNK).read_to_end(&mut chunk).map_err(AttachmentError::Source)? > 0 {
-        upload.write(&chunk)?;
+    let mut size = 0;
+    loop {
         chunk.clear();
+        let len =
+            content.take(limit).read_to_end(&mut chunk).map_err(AttachmentError::Source)? as u64;
+        match &key {
+            Some(key) => upload.write(&key.encrypt(size / limit, &chunk))?,
+            None => upload.write(&chunk)?,
+        }
+        size += len;
+        if len < limit {
+            return Ok((upload.finish()?, size, key));
+        }
     }
-    let size = upload.size();
-    Ok((upload.finish()?, size))
 }
 
 async fn release(files: Files, file: Attachment) -> Result<()> {
     if files.holding(&file) != Holding::Missing {
-        let verify = Request::Verify(files.id(), (file.id, file.size));
+        let verify = Request::Verify(files.id(), (file.id, file.stored_size()));
         let Some(keeper) = files.holders(&verify, Holding::Kept, 1).await.concat().pop() else {
             return Err(AttachmentError::LastCopy(file.name));
         };

@@ -73,13 +73,13 @@ impl Files {
     }
 
     pub(super) async fn is_kept_by(&self, peer: PeerId, file: &Attachment) -> bool {
-        let request = Request::Ask(self.id(), vec![(file.id, file.size)]);
+        let request = Request::Ask(self.id(), vec![(file.id, file.stored_size())]);
         let answer = timeout(PATIENCE, self.ask(peer, &request)).await.ok().flatten();
         answer.is_some_and(|(_, answer)| answer == [Holding::Kept as u8])
     }
 
     async fn holder(&self, file: &Attachment) -> Option<PeerId> {
-        let request = Request::Ask(self.id(), vec![(file.id, file.size)]);
+        let request = Request::Ask(self.id(), vec![(file.id, file.stored_size())]);
         self.holders(&request, Holding::Cached, 1).await.pop()?.pop()
     }
 
@@ -104,7 +104,7 @@ impl Files {
         let mut own = BTreeSet::new();
         self.visit(|file| {
             if self.holding(&file) == Holding::Kept {
-                own.insert((file.id, file.size));
+                own.insert((file.id, file.stored_size()));
             }
         })?;
         Ok(own)
@@ -135,7 +135,9 @@ impl Files {
             delay = MAX_DELAY.min(delay * 2);
             let still_named = move |files: &Self| {
                 let mut named = BTreeMap::new();
-                files.visit(|file| named.extend(waiting.remove_entry(&(file.id, file.size))))?;
+                files.visit(|file| {
+                    named.extend(waiting.remove_entry(&(file.id, file.stored_size())))
+                })?;
                 Ok(named)
             };
             waiting = self.blocking(still_named).await?;

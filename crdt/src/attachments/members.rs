@@ -5,7 +5,10 @@ use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
 use super::proto;
-use crate::{log::proto::id::SpaceId, replication::Request};
+use crate::{
+    log::proto::{id::SpaceId, map::Edit, space::Role},
+    replication::Request,
+};
 
 #[derive(Debug)]
 pub(super) struct Members {
@@ -26,6 +29,18 @@ impl Members {
     /// Whether this node may read the space.
     pub(super) async fn has_role(&self) -> bool {
         self.request(|space, reply| Request::OwnRole { space, reply }).await.is_some()
+    }
+
+    pub(super) async fn may_write(&self) -> bool {
+        self.request(|space, reply| Request::OwnRole { space, reply }).await >= Some(Role::Writer)
+    }
+
+    /// Writes edits for a background task, which finds out later whether they are still needed.
+    pub(super) async fn edit(&self, edits: Vec<Edit>) {
+        if let Some(driver) = self.driver.upgrade().filter(|_| !edits.is_empty()) {
+            let reply = oneshot::channel().0;
+            let _ = driver.send(Request::Edit { space: self.space, edits, reply }).await;
+        }
     }
 
     /// Whether a peer that knows the space's id may read it.

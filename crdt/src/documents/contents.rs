@@ -167,11 +167,11 @@ impl Names {
     ) -> Result<BTreeSet<ContentsEvent>, ReadError> {
         let mut events = BTreeSet::new();
         let lists = [*MAPS, *MAP_WRITERS, *DOCUMENTS, *RECORDS];
-        for (of, op) in entry.payload().ops().filter(|(of, _)| lists.contains(of)) {
+        for (of, op) in entry.plain().ops().filter(|(of, _)| lists.contains(of)) {
             let Ok(op) = Op::decode(op) else { continue };
             events.extend(self.on_listing(space, of, &op)?);
         }
-        for group in entry.payload().groups() {
+        for group in entry.plain().groups() {
             let of = group.collection();
             events.extend(match (of.kind(), self.0.get(of).cloned()) {
                 (Kind::Document, _) if directory::is_deleted(space.storage(), of)? => None,

@@ -9,6 +9,7 @@ use super::{
         edit::Edit,
     },
 };
+use crate::replication::Space;
 
 /// An error copying a document.
 #[derive(Debug, thiserror::Error)]
@@ -42,11 +43,15 @@ impl Document {
     /// Fails if the target already exists, and with the errors of [`view`](Self::view) and
     /// [`commit`](Self::commit).
     pub async fn copy_to(&self, name: &str) -> Result<Self, CopyError> {
+        self.copy_into(&self.space, name).await
+    }
+
+    pub(crate) async fn copy_into(&self, space: &Space, name: &str) -> Result<Self, CopyError> {
         let template = self.template().clone();
         let initial: Vec<ChangeHash> =
             template.change().map(|(hash, _)| *hash).into_iter().collect();
-        let copy = Self::new(self.space.clone(), name, template);
-        if copy.collection == self.collection {
+        let copy = Self::new(space.clone(), name, template);
+        if copy.collection == self.collection && space.id() == self.space.id() {
             return Err(CopyError::Exists { name: name.to_owned() });
         }
         let version = self.version().await?;

@@ -26,7 +26,7 @@ pub enum Changed<K> {
     /// Any key may have changed. This happens if an author forked and the collections were rebuilt,
     /// or if an owner discarded entries that the watch hadn't read yet. It also happens if the
     /// watch resumed from a position that this node hasn't reached, as after a restore from a
-    /// backup.
+    /// backup, and if keys of a private space arrive after their entries.
     Rebuilt,
 }
 
@@ -48,7 +48,8 @@ impl<K: Key> Watch<K> {
         let is_lost = last.is_some() && after > last;
         // Start from now, not from the first call to `next`.
         let at = after.filter(|_| !is_lost).or(last);
-        let ready = is_lost.then_some(Changed::Rebuilt).into_iter().collect();
+        let has_missed = at < store::opened_late(space.storage()).ok();
+        let ready = (is_lost || has_missed).then_some(Changed::Rebuilt).into_iter().collect();
         Self { space, collection, events, at, ready }
     }
 
@@ -102,7 +103,7 @@ impl<K: Key> Watch<K> {
                 }
                 continue;
             };
-            let ops = entry.payload().ops().filter(|(of, _)| **of == self.collection);
+            let ops = entry.plain().ops().filter(|(of, _)| **of == self.collection);
             for (_, bytes) in ops {
                 let Ok(op) = Op::decode(bytes) else { continue };
                 // Skip keys of another type, which this application couldn't read anyway.

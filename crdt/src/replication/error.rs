@@ -47,6 +47,10 @@ pub enum OpenError {
     /// The space can't be stored.
     #[error("failed to write the space to the store")]
     Write(#[from] CommitError),
+    /// An invite can't be redeemed, or this node's person can't have the space. It holds a
+    /// [`PeopleError`](crate::PeopleError).
+    #[error(transparent)]
+    People(Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl From<replica::OpenError<ReadError>> for OpenError {

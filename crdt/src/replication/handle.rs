@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::Instrument as _;
 
 use super::{
-    OpenError, Request, StartError, TaskSet,
+    ChangedSpaces, OpenError, Request, StartError, TaskSet,
     link::Event,
     links::{Links, STREAM},
     task::Driver,
@@ -43,6 +43,9 @@ pub(crate) struct DriverHandle {
     pub(crate) leasing: tokio::sync::Mutex<()>,
     /// The node's attachments, whose type belongs to a later layer.
     pub(crate) attachments: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// The same for its people.
+    pub(crate) people: OnceLock<Box<dyn Any + Send + Sync>>,
+    pub(crate) changed: Arc<ChangedSpaces>,
 }
 
 impl DriverHandle {
@@ -76,7 +79,7 @@ impl DriverHandle {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 match runtime {
                     Ok(runtime) => {
-                        let _ = started.send(Ok(()));
+                        let _ = started.send(Ok(Arc::clone(&driver.changed)));
                         runtime.block_on(driver.run(request_rx, event_rx, own.stopping()));
                     }
                     Err(error) => drop(started.send(Err(StartError::Thread(error)))),
@@ -84,7 +87,7 @@ impl DriverHandle {
             };
             let thread = thread::Builder::new().name("aether-spaces".to_owned()).spawn(run);
             thread.map_err(StartError::Thread)?;
-            opened.await.map_err(|_| StartError::Closed)??;
+            let changed = opened.await.map_err(|_| StartError::Closed)??;
             let links = Links::new(beside, events);
             let runtime = node.runtime().clone();
             // The links task ends with the driver, and the driver ends when this handle is dropped.
@@ -103,6 +106,8 @@ impl DriverHandle {
                 loading,
                 leasing,
                 attachments,
+                people: OnceLock::new(),
+                changed,
             }))
         })
     }

@@ -1,11 +1,11 @@
 //! Requests from handles to the driver, and its replies and events.
 
 use std::{
-    collections::BTreeMap,
+    fmt,
     sync::{Arc, Mutex},
 };
 
-use aether_core::PublicKey;
+use aether_core::{PublicKey, Time};
 use aether_mesh::PeerId;
 use tokio::sync::{oneshot, watch};
 
@@ -13,11 +13,11 @@ use super::{
     EventSource, FeedTable, Member, OpenError, PartitionRequest, PresenceRequest, SpaceStore,
     Standing, Status, SyncError, SyncState, TaskSet,
     names::DocumentNames,
-    proto::replica::{Change, Offered, WriteError},
+    proto::replica::{Offered, Replica, WriteError},
 };
 use crate::log::proto::{
     archive::Record,
-    entry::{Collection, Run},
+    entry::Collection,
     id::{EntryId, FeedId, Position, SpaceId},
     map::Edit,
     space::{Genesis, Role},
@@ -68,33 +68,27 @@ pub(crate) enum Request {
         space: SpaceId,
         usage: super::proto::replica::Usage,
     },
-    /// Changes a member's access.
-    Change {
+    /// Lets a replica write something other than an edit.
+    Write {
         space: SpaceId,
-        member: PublicKey,
-        change: Change,
+        write: Job,
         reply: Reply,
     },
+    /// Runs a job that writes nothing. It is dropped if the space isn't open.
+    Visit {
+        space: SpaceId,
+        visit: Job,
+    },
+    /// Sets the bytes of entries that this node holds for each space as a keeper.
+    KeeperQuota(u64),
     /// Asks whether entries with several operations may be discarded.
     AdmitCompaction {
         space: SpaceId,
         reply: oneshot::Sender<bool>,
     },
-    /// Restates the live values of entries, so that the entries can be discarded.
-    Restate {
-        space: SpaceId,
-        entries: Vec<EntryId>,
-        reply: Reply,
-    },
     Presence {
         space: SpaceId,
         request: PresenceRequest,
-    },
-    /// Discards payloads with the owner's key.
-    Discard {
-        space: SpaceId,
-        runs: BTreeMap<FeedId, Vec<Run>>,
-        reply: Reply,
     },
     Members {
         space: SpaceId,
@@ -157,6 +151,18 @@ pub(crate) enum Request {
     },
     /// A request from a partitioned map.
     Partition(PartitionRequest),
+}
+
+type JobFn = dyn FnOnce(&mut Replica<SpaceStore>, Time, u64) + Send;
+
+/// Work on a replica, which gets the time and a write's token. No other input comes in between, so
+/// it can decide by the state that it changes.
+pub(crate) struct Job(pub(super) Box<JobFn>);
+
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Job")
+    }
 }
 
 impl Request {

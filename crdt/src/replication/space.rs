@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, MutexGuard, PoisonError},
 };
 
+use aether_core::{SecretKey, Time};
 use aether_mesh::{PeerId, identity};
 use aether_store::{ReadError, Store};
 use tokio::sync::{Semaphore, broadcast, oneshot};
@@ -12,7 +13,7 @@ use tokio::sync::{Semaphore, broadcast, oneshot};
 use super::{
     DriverHandle, FeedTable, Member, OpenError, Request, SpaceEvent, SpaceShared, SpaceStore,
     Status, SyncState, TaskSet, Ticket, WriteFailed, Written, names::DocumentNames,
-    proto::replica::Change,
+    proto::replica::Replica, request::Job,
 };
 use crate::log::proto::{
     entry::Collection,
@@ -36,11 +37,18 @@ use crate::log::proto::{
 pub struct Space {
     driver: Arc<DriverHandle>,
     opened: SpaceShared,
+    /// An owner's key that this handle signs with, and that the node doesn't keep.
+    owner: Option<Arc<SecretKey>>,
 }
 
 impl Space {
     pub(crate) const fn new(driver: Arc<DriverHandle>, opened: SpaceShared) -> Self {
-        Self { driver, opened }
+        Self { driver, opened, owner: None }
+    }
+
+    /// Returns a handle that changes access and compacts with an owner's key.
+    pub(crate) fn with_owner(&self, key: SecretKey) -> Self {
+        Self { owner: Some(Arc::new(key)), ..self.clone() }
     }
 
     /// Returns the space's permanent, globally unique id: the hash of its genesis.
@@ -69,44 +77,8 @@ impl Space {
         Ok(ticket.of_mesh(&self.driver.node.config().genesis))
     }
 
-    /// Grants a member a role, by writing an entry that all replicas evaluate identically. A
-    /// [`Reader`](Role::Reader) may read a restricted space, a [`Writer`](Role::Writer) may write,
-    /// and an [`Admin`](Role::Admin) admits and removes writers. The owner's node may grant all
-    /// three roles, an admin's node only the first two. The grant is durable on this node when the
-    /// call returns; other nodes admit the member once they receive the grant.
-    ///
-    /// # Errors
-    /// This node may not grant the role, the member already has it, or the disk fails.
-    pub async fn grant(&self, member: &PeerId, role: Role) -> Result<(), ChangeAccessError> {
-        self.change(member, Change::Grant(role)).await
-    }
-
-    /// Removes a member. Those of the member's entries that this node already holds stay valid. The
-    /// member's other entries are permanently invalid, whether signed later or withheld. A removal
-    /// wins over a concurrent grant; a later grant readmits the member. In an open space this only
-    /// bans a key, and its holder may rejoin with another key.
-    ///
-    /// Other nodes accept the member's writes until they receive the removal, and then drop those
-    /// writes.
-    ///
-    /// # Errors
-    /// This node may not remove the member, there is no such member, or the disk fails.
-    pub async fn remove(&self, member: &PeerId) -> Result<(), ChangeAccessError> {
-        self.change(member, Change::Remove).await
-    }
-
-    async fn change(&self, member: &PeerId, change: Change) -> Result<(), ChangeAccessError> {
-        let member = identity::public_key(member).ok_or(ChangeAccessError::Key)?;
-        if self.storage().is_left() {
-            return Err(WriteFailed::Left.into());
-        }
-        let written = self.request(|space, reply| Request::Change { space, member, change, reply });
-        written.await.unwrap_or(Err(WriteFailed::Closed))?;
-        Ok(())
-    }
-
     /// Returns the members that have a role, ordered by key. An open space has none, unless a role
-    /// was granted.
+    /// was granted. [`people`](Self::people) also lists keepers, and says whose each device is.
     ///
     /// # Errors
     /// The node has stopped.
@@ -238,6 +210,38 @@ impl Space {
         answer.await.ok()
     }
 
+    /// Runs `visit` on the replica. Returns `None` if the space isn't open.
+    pub(crate) async fn visit<T: Send + 'static>(
+        &self,
+        visit: impl FnOnce(&mut Replica<SpaceStore>, Time) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        let visit = self.job(move |replica, now, _| drop(reply.send(visit(replica, now))));
+        self.notify(Request::Visit { space: self.id(), visit }).await;
+        answer.await.ok()
+    }
+
+    /// Lets the replica write with a token, and waits until that is durable.
+    pub(crate) async fn write(
+        &self,
+        write: impl FnOnce(&mut Replica<SpaceStore>, Time, u64) + Send + 'static,
+    ) -> Result<Written, WriteFailed> {
+        if self.is_left() {
+            return Err(WriteFailed::Left);
+        }
+        let write = self.job(write);
+        let written = self.request(|space, reply| Request::Write { space, write, reply }).await;
+        written.unwrap_or(Err(WriteFailed::Closed))
+    }
+
+    fn job(&self, work: impl FnOnce(&mut Replica<SpaceStore>, Time, u64) + Send + 'static) -> Job {
+        let owner = self.owner.clone();
+        Job(Box::new(move |replica, now, token| match owner {
+            Some(key) => replica.as_owner(now, &key, |replica| work(replica, now, token)),
+            None => work(replica, now, token),
+        }))
+    }
+
     /// Sends the driver a request that has no reply.
     pub(crate) async fn notify(&self, request: Request) {
         // The driver may have stopped.
@@ -287,4 +291,10 @@ pub enum ChangeAccessError {
     /// The change wasn't written.
     #[error(transparent)]
     Write(#[from] WriteFailed),
+    /// A person was expelled, and a grant wouldn't bring their devices back.
+    #[error("this person was expelled along with their devices: send them an invite instead")]
+    Expelled,
+    /// A keeper was named for a space that isn't encrypted.
+    #[error("only a private space has keepers: make the node a reader, or copy the space")]
+    NotPrivate,
 }

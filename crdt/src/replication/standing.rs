@@ -12,7 +12,8 @@ use crate::log::proto::space::Role;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Standing {
-    /// The role. `None` if this node has none and reading requires one.
+    /// The role. `None` if this node has none and reading requires one. A keeper counts as a
+    /// reader here, and has the problem [`Keeper`](ProblemKind::Keeper).
     pub role: Option<Role>,
     /// The problems, usually none. Each goes away with its cause.
     pub problems: Vec<Problem>,
@@ -62,6 +63,10 @@ pub enum ProblemKind {
     Limit,
     /// A document was opened with one template, and its name also exists with another.
     OtherTemplate,
+    /// This node is a keeper of a private space, so its reads find nothing.
+    Keeper,
+    /// Keys of a private space are missing, so reads may miss data.
+    Locked,
 }
 
 impl ProblemKind {
@@ -79,12 +84,14 @@ impl ProblemKind {
             Self::DuplicateKey => "duplicate_key",
             Self::Limit => "limit",
             Self::OtherTemplate => "other_template",
+            Self::Keeper => "keeper",
+            Self::Locked => "locked",
         }
     }
 
     /// Whether someone should act. The other kinds also occur in a space that works as intended.
     pub const fn is_warning(self) -> bool {
-        !matches!(self, Self::Demoted | Self::NoRole | Self::OlderRelease)
+        !matches!(self, Self::Demoted | Self::NoRole | Self::OlderRelease | Self::Keeper)
     }
 }
 

@@ -27,7 +27,8 @@ pub struct Member {
 
 impl Member {
     pub(crate) fn all(replica: &Replica<SpaceStore>) -> Vec<Self> {
-        replica.members().map(|(key, role)| Self { key, role }).collect()
+        let members = replica.members().filter(|(key, _)| !replica.access().is_keeper(key));
+        members.map(|(key, role)| Self { key, role }).collect()
     }
 
     /// Returns the member's peer id in the mesh.
@@ -51,8 +52,8 @@ pub struct Status {
     /// A hash of the stored entries. Two nodes have the same digest if and only if they hold the
     /// same entries.
     pub digest: String,
-    /// This node's role: `owner`, `admin`, `writer` or `reader`. `None` if it has no role and
-    /// reading requires one.
+    /// This node's role: `owner`, `admin`, `writer`, `reader` or `keeper`. `None` if it has no role
+    /// and reading requires one.
     pub role: Option<String>,
     /// Whether this node is still erasing what a compaction discarded from its files.
     pub is_compacting: bool,
@@ -69,7 +70,10 @@ impl Status {
             forked: rows.values().filter(|row| row.evidence().is_some()).count(),
             peers: replica.peers().count(),
             digest: sync::digest(rows.values()).to_string(),
-            role: replica.role().map(|role| role.to_string()),
+            role: match replica.is_keeper() {
+                true => Some("keeper".to_owned()),
+                false => replica.role().map(|role| role.to_string()),
+            },
             is_compacting: replica.book().is_dropping()
                 || replica.book().rows().base().is_erasing(),
             has_failed: replica.has_failed(),

@@ -26,6 +26,7 @@ mod warnings;
 use std::{
     collections::{BTreeMap, VecDeque},
     pin::pin,
+    sync::Arc,
     time::Duration,
 };
 
@@ -53,6 +54,7 @@ pub(crate) use self::{
     presence::{PresenceRequest, is_visible},
 };
 use super::{
+    ChangedSpaces,
     link::Event,
     proto::replica::{Input, Offered, Output, Replica, WriteError},
     request::{Reply, Request, SpaceEvent, SpaceShared, WriteFailed, Writer, Written},
@@ -151,6 +153,8 @@ pub(crate) struct Driver {
     answered: usize,
     linger_until: Time,
     disk: DiskCheck,
+    keeper_quota: u64,
+    pub(super) changed: Arc<ChangedSpaces>,
     faults: mpsc::Sender<PeerId>,
     /// The time at which shutdown started.
     stopped: Option<Time>,
@@ -348,6 +352,9 @@ impl Driver {
         if let Some(open) = self.spaces.get(&space) {
             // There may be no watcher.
             let _ = open.events.send(event);
+            if open.opened.genesis.is_private() {
+                self.changed.insert(space);
+            }
         }
     }
 

@@ -1,5 +1,6 @@
 //! Compacting spaces.
 
+use aether_core::Protocol as _;
 use aether_store::ReadError;
 use futures::future::BoxFuture;
 
@@ -8,10 +9,9 @@ use crate::{
         compact,
         id::{EntryId, FeedId},
         rows::Overlay,
-        space::Role,
         store::EntryStore,
     },
-    replication::{Request, Space, WriteFailed},
+    replication::{Request, Space, WriteFailed, proto::replica::Input},
 };
 
 /// Approximate size of the entries that are restated in one commit.
@@ -42,7 +42,10 @@ pub struct Compacted {
 #[non_exhaustive]
 pub enum CompactError {
     /// This node isn't an owner of the space.
-    #[error("only an owner can compact a space: run this on a node that created the space")]
+    #[error(
+        "only an owner can compact a space: run this on a node that created the space, or with the \
+         recovery words if a person owns it"
+    )]
     Owner,
     /// The stored space can't be read, or the space was closed or deleted.
     #[error("failed to read the space from the store")]
@@ -107,11 +110,11 @@ impl Space {
         is_dry_run: bool,
     ) -> BoxFuture<'_, Result<Compacted, CompactError>> {
         Box::pin(async move {
-            let role = self.request(|space, reply| Request::OwnRole { space, reply });
-            match role.await.ok_or(CompactError::Closed)? {
-                Some(Role::Owner) => {}
+            match self.visit(|replica, _| replica.owns()).await {
+                Some(true) => {}
                 _ if self.storage().is_left() => return Err(WriteFailed::Left.into()),
-                _ => return Err(CompactError::Owner),
+                Some(false) => return Err(CompactError::Owner),
+                None => return Err(CompactError::Closed),
             }
             if !is_dry_run {
                 self.unlist_deleted().await?;
@@ -143,8 +146,10 @@ impl Space {
             }
             let compact::Discardable { runs, entries, bytes } = plan.found;
             if !is_dry_run && entries > 0 {
-                let written = self.request(|space, reply| Request::Discard { space, runs, reply });
-                written.await.unwrap_or(Err(WriteFailed::Closed))?;
+                self.write(|replica, now, token| {
+                    replica.handle(now, Input::Discard { token, runs })
+                })
+                .await?;
             }
             Ok(Compacted { entries, bytes })
         })
@@ -178,8 +183,7 @@ impl Space {
                 entries.push(entry);
                 bytes += len;
             }
-            let written = self.request(|space, reply| Request::Restate { space, entries, reply });
-            written.await.unwrap_or(Err(WriteFailed::Closed))?;
+            self.write(move |replica, now, token| replica.restate(now, token, &entries)).await?;
         }
         Ok(())
     }

@@ -28,6 +28,8 @@ mod partitions;
 mod past;
 #[cfg(feature = "net")]
 mod presence;
+#[cfg(feature = "net")]
+mod private;
 mod released;
 #[cfg(feature = "net")]
 mod removal;

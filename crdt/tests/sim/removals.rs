@@ -7,6 +7,7 @@ mod cases;
 mod device;
 mod editor;
 mod network;
+mod private;
 mod rollbacks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ use aether_crdt::proto::{map::Action, replica::Change, space::Role};
 use aether_sim::{Draw, Outcome, Run, Runner, Sometimes};
 
 use self::{
-    device::{Device, counter, map},
+    device::{Device, SETTING, Setting, counter, map},
     network::{ADMIN, DEVICES, FRIEND, GUEST, Network, OWNER, PHONE, SERVER},
 };
 
@@ -54,7 +55,8 @@ impl History {
             0..7 => self.travel(),
             7..10 => return self.change_access(),
             10 => self.network.devices[self.current].restart(self.draw.chance(0.3)),
-            _ if self.current == FRIEND => {
+            // In a private space, only its author can uphold an edit whose keys were revoked.
+            _ if self.current == FRIEND && SETTING.get() == Setting::Granted => {
                 self.network.devices[FRIEND].finish_edits();
                 self.network.meet(FRIEND, SERVER);
                 self.network.story.push(format!("{FRIEND} leaves"));
@@ -182,4 +184,15 @@ fn no_remaining_members_edit_is_lost() {
         .regressions(&[185, 1464, 2595])
         .sometimes(&["copied", "left for good", "several removed", "added field"])
         .run(history);
+}
+
+#[test]
+fn no_edit_is_lost_in_a_private_space() {
+    Runner::new(env!("CARGO_PKG_NAME"), "no_edit_is_lost_in_a_private_space")
+        .seeds(12)
+        .sometimes(&["copied", "several removed"])
+        .run(|run| {
+            SETTING.set(Setting::Private);
+            history(run)
+        });
 }

@@ -38,10 +38,6 @@ impl Upload {
         Ok(Self { blob, room, size: 0 })
     }
 
-    pub(in crate::attachments) const fn size(&self) -> u64 {
-        self.size
-    }
-
     pub(in crate::attachments) fn write(&mut self, bytes: &[u8]) -> Result<()> {
         self.size += bytes.len() as u64;
         self.room.grow_to(charge(self.size))?;

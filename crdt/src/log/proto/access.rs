@@ -141,6 +141,7 @@ mod held;
 mod history;
 mod incarnations;
 mod pinned;
+mod recipients;
 
 #[cfg(test)]
 mod tests;
@@ -157,6 +158,7 @@ use super::{
     space::{Genesis, Mode, Role},
 };
 
+pub(crate) use self::recipients::Audience;
 pub use self::{
     admission::Refusal,
     authoring::ChangeError,
@@ -164,6 +166,7 @@ pub use self::{
     evaluate::{FeedStatus, Pending, Void},
     incarnations::{FeedAdmission, Incarnations, MAX_INCARNATIONS},
     pinned::{Pinned, RemovalPins},
+    recipients::{Grant, MAX_PRIVATE_MEMBERS},
 };
 
 /// The access control state of a space. See the [module](self).
@@ -193,15 +196,32 @@ pub struct Access {
 struct Op {
     authority: Authority,
     parent: Option<EntryId>,
+    /// An admission is held as the grant that it amounts to, and the next two fields.
     change: AccessOp,
+    is_keeper: bool,
+    person: Option<PublicKey>,
     counts: bool,
 }
 
 impl Op {
+    fn new(header: &Header, authority: Authority, change: AccessOp) -> Self {
+        let (change, is_keeper, person) = match change {
+            AccessOp::Admit { member, role, person, over } => {
+                let grant = AccessOp::Grant { member, role: role.unwrap_or(Role::Reader), over };
+                (grant, role.is_none(), person)
+            }
+            change => (change, false, None),
+        };
+        Self { authority, parent: header.parent(), change, is_keeper, person, counts: false }
+    }
+
     /// Returns the affected member, or `None` for a discard.
     const fn member(&self) -> Option<PublicKey> {
         match self.change {
-            AccessOp::Grant { member, .. } | AccessOp::Remove { member, .. } => Some(member),
+            AccessOp::Grant { member, .. }
+            | AccessOp::Admit { member, .. }
+            | AccessOp::Bar { member }
+            | AccessOp::Remove { member, .. } => Some(member),
             AccessOp::Discard { .. } => None,
         }
     }
@@ -277,7 +297,7 @@ impl Access {
         self.check_capacity(id.feed, authority, change)?;
         let change = change.clone();
         self.references += reference_count(&change);
-        let op = Op { authority, parent: header.parent(), change, counts: false };
+        let op = Op::new(header, authority, change);
         if let Some(member) = op.member() {
             self.by_member.entry(member).or_default().insert(id);
         }
@@ -429,7 +449,10 @@ const fn permits(rank: Role, change: &AccessOp) -> bool {
     match (rank, change) {
         (Role::Owner, _) => true,
         (Role::Admin, AccessOp::Grant { role, .. }) => matches!(role, Role::Reader | Role::Writer),
-        (Role::Admin, AccessOp::Remove { .. }) => true,
+        (Role::Admin, AccessOp::Admit { role, .. }) => {
+            matches!(role, None | Some(Role::Reader | Role::Writer))
+        }
+        (Role::Admin, AccessOp::Remove { .. } | AccessOp::Bar { .. }) => true,
         (Role::Admin | Role::Writer | Role::Reader, _) => false,
     }
 }

@@ -124,8 +124,10 @@ impl DeadKeyIndex {
         // A reissued value names its original, which is void for good.
         let is_gone =
             |other: &FeedId, number| is_gone(other, number) || store.is_reissued_as(other, &feed);
-        let mut judged = Liveness { is_free: is_plain(&feed), ..Liveness::default() };
-        for (index, (collection, bytes)) in (0..).zip(entry.payload().ops()) {
+        // Nobody can tell what a locked entry holds, or what would revive in it.
+        let is_judged = !entry.has_key_records() && !store.has_locked_in(local);
+        let mut judged = Liveness { is_free: is_plain(&feed) && is_judged, ..Liveness::default() };
+        for (index, (collection, bytes)) in (0..).zip(entry.plain().ops()) {
             let is_document = collection.kind() == Kind::Document;
             if is_document && !directory::is_deleted(rows, collection)? {
                 judged.is_free = false;
@@ -289,7 +291,7 @@ pub(crate) fn plan<R: Rows>(
             mixed.extend(is_mixed.then_some((id, bytes)));
             if is_mixed || liveness.is_dead() {
                 finding.entry(known.id()).or_default().add(tip.number, 1);
-                has_shared |= entry.payload().ops().nth(1).is_some();
+                has_shared |= entry.plain().ops().nth(1).is_some();
                 found.entries += 1;
                 found.bytes += bytes as u64;
             } else {

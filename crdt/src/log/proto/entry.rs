@@ -49,19 +49,26 @@
 
 mod access;
 mod body;
+mod cipher;
 mod draft;
+mod grounds;
 mod header;
 mod payload;
+mod sealed;
 
+pub(crate) use self::sealed::{KEPT_FILES, Opened};
 pub use self::{
     access::{AccessError, AccessOp, FeedPin, MAX_ACCESS_OP, MAX_OVER, MAX_PINS, MAX_RUNS, Run},
     body::{Authority, Content, MAX_FRONTIER, MAX_ROWS_PER_FEED},
+    cipher::{ContentKey, KeyRecord},
     draft::{Draft, DraftError, Place},
+    grounds::Grounds,
     header::{ChainError, Checked, Header, HeaderError, MAX_HEADER, SpaceRuleError},
     payload::{
         Collection, CollectionId, Group, Kind, MAX_GROUPS, MAX_OPS, MAX_PAYLOAD, Payload,
         PayloadError,
     },
+    sealed::{KEY_RECORDS, MAX_KEY_RECORDS, SEALED},
 };
 
 /// An entry that is valid in isolation: a verified header with the payload that it commits to, or a
@@ -72,6 +79,7 @@ pub use self::{
 pub struct Entry {
     header: Checked<Header>,
     payload: Payload,
+    opened: Option<Box<Opened>>,
 }
 
 impl Entry {
@@ -81,13 +89,13 @@ impl Entry {
         if payload.content() != header.content() {
             return Err(PayloadError::OtherHeader);
         }
-        Ok(Self { header, payload })
+        Ok(Self { header, payload, opened: None })
     }
 
     /// Creates an entry whose payload an owner [discarded](AccessOp::Discard). It occupies its
     /// place in the feed and has no effect.
     pub fn bare(header: Checked<Header>) -> Self {
-        Self { header, payload: Payload::default() }
+        Self { header, payload: Payload::default(), opened: None }
     }
 
     /// Whether its payload was discarded.
@@ -100,7 +108,7 @@ impl Entry {
         &self.header
     }
 
-    /// The payload; an empty one, if it was discarded.
+    /// The signed payload; an empty one, if it was discarded. See also [`plain`](Self::plain).
     pub const fn payload(&self) -> &Payload {
         &self.payload
     }

@@ -128,12 +128,13 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::apply::PLAINTEXT_OFFSET;
 pub(super) use self::liveness::{LivenessContext, liveness, remove_value};
 pub use self::{
     apply::{Batch, Placed, apply, apply_to, clear, dots},
     edit::{Action, Drafted, Edit, EditError, MAX_NAMED, WriteError, check_totals, draft},
     ops::{Change, MAX_KEY, MAX_OVER, MAX_VALUE, Op, OpError},
-    read::{Alive, Keys, Rule, find, get, scan},
+    read::{Alive, Keys, Rule, find, get, scan, scan_all},
     rows::{Applied, Element, Entries, Feeds},
     state::state_hash,
 };

@@ -21,6 +21,8 @@
 //! | 3 to 15, 17 | the replica: its entries, feeds and positions |
 //! | 25 to 28 | the replica: revoked entries that others may need |
 //! | 31 | the replica: the proof that this node was expelled |
+//! | 40 to 42 | the replica: restated values |
+//! | 43 | the replica: the keys and locked entries of a private space |
 //!
 //! An [`Overlay`] combines a base with the changes that aren't durable yet.
 

@@ -27,6 +27,19 @@ pub enum Mode {
     /// The members of a group have access, and the group decides its own membership. The space has
     /// no owners.
     Group(Hash),
+    /// Like [`Granted`](Self::Granted), and all content is encrypted for the members. Such a space
+    /// can have keepers, which store and forward what they can't read.
+    Private,
+}
+
+impl Mode {
+    /// Whether a node needs a role in order to be sent entries.
+    pub(crate) const fn restricts_reading(self) -> bool {
+        match self {
+            Self::Granted | Self::Group(_) | Self::Private => true,
+            Self::Readable | Self::Open => false,
+        }
+    }
 }
 
 /// A member's role. Each role includes the permissions of those before it.
@@ -51,7 +64,7 @@ pub enum Role {
 
 impl Role {
     /// Encodes a grantable role. Returns `None` for owner, which can't be granted.
-    pub(super) const fn to_byte(self) -> Option<u8> {
+    pub(crate) const fn to_byte(self) -> Option<u8> {
         match self {
             Self::Reader => Some(0),
             Self::Writer => Some(1),
@@ -61,7 +74,7 @@ impl Role {
     }
 
     /// Decodes a grantable role.
-    pub(super) const fn from_byte(byte: u8) -> Option<Self> {
+    pub(crate) const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             0 => Some(Self::Reader),
             1 => Some(Self::Writer),
@@ -87,7 +100,7 @@ impl fmt::Display for Role {
 /// | bytes | field |
 /// |---|---|
 /// | 1 | version, 1 |
-/// | 1 | mode: 0 granted, 1 readable, 2 open, 3 a group's |
+/// | 1 | mode: 0 granted, 1 readable, 2 open, 3 a group's, 4 private |
 /// | 16 | salt, chosen randomly at creation |
 /// | 2 | length of the name in bytes, big endian, at most 255 |
 /// | n | name, UTF-8 |
@@ -157,6 +170,11 @@ impl Genesis {
         self.mode
     }
 
+    /// Whether the space's content is encrypted.
+    pub const fn is_private(&self) -> bool {
+        matches!(self.mode, Mode::Private)
+    }
+
     /// Returns the salt, which distinguishes spaces with the same name and owners.
     pub const fn salt(&self) -> &[u8; 16] {
         &self.salt
@@ -205,6 +223,7 @@ impl Genesis {
             1 => Mode::Readable,
             2 => Mode::Open,
             3 => Mode::Group(Hash::from_bytes(reader.array()?)),
+            4 => Mode::Private,
             mode => return Err(GenesisError::Mode { mode }),
         };
         reader.end()?;
@@ -222,6 +241,7 @@ fn encode(mode: Mode, salt: &[u8; 16], name: &str, owners: &[PublicKey]) -> Vec<
         Mode::Readable => 1,
         Mode::Open => 2,
         Mode::Group(_) => 3,
+        Mode::Private => 4,
     });
     writer.array(salt).bytes16(name.as_bytes());
     writer.u16(u16::try_from(owners.len()).expect("a space has at most 16 owners"));

@@ -18,10 +18,12 @@ mod catalog;
 mod discarded;
 mod document_log;
 mod documents;
+mod keyring;
 mod layout;
 mod lost;
 mod overwrites;
 mod pages;
+mod private;
 mod restated;
 mod revocation;
 pub mod salvage;
@@ -37,8 +39,6 @@ use std::{
 
 use aether_core::PublicKey;
 
-#[cfg(feature = "net")]
-pub(crate) use self::discarded::ends_dropping;
 use self::discarded::{Discarded, DropScan};
 pub use self::{
     catalog::{Catalog, FeedRecord},
@@ -46,6 +46,11 @@ pub use self::{
     documents::{BranchFilter, changes, file, file_row, next_document},
     revocation::Staged,
     walk::{Stored, Walker},
+};
+#[cfg(feature = "net")]
+pub(crate) use self::{
+    discarded::ends_dropping,
+    private::{has_locked, opened_late},
 };
 pub(crate) use self::{
     document_log::{DocumentLog, Source, visit_entries},
@@ -102,6 +107,7 @@ pub struct EntryStore<R> {
     spares: spares::Spares,
     traces: traces::Traces,
     revoked: Revoked,
+    private: private::Private,
 }
 
 impl<R: Rows> EntryStore<R> {
@@ -132,6 +138,7 @@ impl<R: Rows> EntryStore<R> {
             spares: spares::Spares::read(&rows)?,
             traces: traces::Traces::read(&rows)?,
             revoked: Revoked::default(),
+            private: private::Private::read(&rows)?,
             rows,
             catalog,
             last,
@@ -285,6 +292,8 @@ impl<R: Rows> EntryStore<R> {
     pub fn take(&mut self, entry: &Entry, authority: Authority) -> Result<Taken, R::Error> {
         let stripped = self.stripped(entry);
         let entry = stripped.as_ref().unwrap_or(entry);
+        let opened = self.try_open(entry)?;
+        let entry = opened.as_ref().unwrap_or(entry);
         let (header, node) = (entry.header(), node(entry.header()));
         if node.number > 1 && self.local(&header.feed()).is_none() {
             // Don't assign a local number to a feed until its first entry arrives.
@@ -385,9 +394,11 @@ impl<R: Rows> EntryStore<R> {
         let header = entry.header();
         let tip = tip(&header.id());
         let bytes = layout::header_value(self.last, &header.encode());
+        self.resize(bytes.len() + entry.payload().as_bytes().len(), 0)?;
         self.rows.put(layout::header(local, tip), bytes)?;
         if !entry.payload().as_bytes().is_empty() {
-            pages::put(&mut self.rows, self.last, entry.payload().as_bytes())?;
+            pages::put(&mut self.rows, self.last, 0, entry.payload().as_bytes())?;
+            self.put_private(local, entry)?;
         }
         self.rows.put(layout::order(self.last), layout::order_value(local, tip))?;
         if header.access().is_some() {
@@ -395,7 +406,7 @@ impl<R: Rows> EntryStore<R> {
         }
         self.note_overwrites(entry)?;
         self.put_changes(local, entry, self.last)?;
-        self.note_origin(entry)?;
+        self.note_origin(entry, self.last)?;
         self.rows.put(layout::last_position().to_vec(), layout::header_value(self.last, &[]))
     }
 
@@ -443,7 +454,9 @@ impl<R: Rows> EntryStore<R> {
         }
         self.rows.delete(&layout::order(position))?;
         self.rows.delete(&row)?;
-        pages::delete(&mut self.rows, position, entry.payload().as_bytes().len())?;
+        self.resize(0, value.len())?;
+        self.drop_private(local, &entry, position)?;
+        pages::delete(&mut self.rows, position, 0, entry.payload().as_bytes().len())?;
         Ok(gone)
     }
 
@@ -513,7 +526,8 @@ pub fn entry<B: Base>(rows: &B, local: u32, tip: Tip) -> Result<Option<Entry>, B
     // A concurrent reader may see a half-evicted entry.
     let Some(payload) = payload(rows, position, &header)? else { return Ok(None) };
     let payload = Payload::decode(payload).expect("rows written by this store are well-formed");
-    Ok(Some(Entry::new(header, payload).expect("rows written by this store are well-formed")))
+    let entry = Entry::new(header, payload).expect("rows written by this store are well-formed");
+    private::with_plaintext(rows, position, entry).map(Some)
 }
 
 /// Whether an entry is retained, with or without its payload.

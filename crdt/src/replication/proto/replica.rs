@@ -74,6 +74,10 @@
 //!     changes depend on, and removes again the map values that remaining members overwrote.
 //! 19. **Own forks.** A replica writes again the document changes that a fork of its own feed has
 //!     displaced, and those that depend on them.
+//! 20. **Private spaces.** Local operations are encrypted under a key that changes with each
+//!     removal. A writer gives each key that it has to every recipient that lacks a true record of
+//!     it. An entry whose key is missing is stored and forwarded, and takes effect when the key
+//!     arrives. What fails after decryption is never the sender's fault.
 //!
 //! Invariants: two replicas with equal digests retain the same entries. An entry reported as
 //! written or acknowledged survives every crash, unless a [fork](crate::proto::feed) rule evicts
@@ -88,6 +92,7 @@
 //! changes. The driver writes them in order and reports when they are synced. A read error is
 //! treated like a failed write. One stream per peer carries messages in order.
 
+mod amending;
 mod carrying;
 mod coverage;
 mod delivery;
@@ -103,6 +108,7 @@ mod reissuing;
 mod rescuing;
 mod restating;
 mod restored;
+mod sealing;
 mod session;
 mod staging;
 mod types;
@@ -121,6 +127,14 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 
+pub use self::{
+    amending::Amendment,
+    delivery::{Delivery, SyncError},
+    limits::{Limit, Usage},
+    sealing::DEFAULT_KEEPER_QUOTA,
+    session::SyncPeer,
+    types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
+};
 use self::{
     carrying::Carrying,
     discarding::DropSchedule,
@@ -132,12 +146,6 @@ use self::{
     session::{BranchLimiter, Session, SessionId},
     staging::ChainFetch,
     warnings::Warnings,
-};
-pub use self::{
-    delivery::{Delivery, SyncError},
-    limits::{Limit, Usage},
-    session::SyncPeer,
-    types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
 };
 use super::sync::{Notice, Row, digest};
 use crate::log::proto::{
@@ -231,6 +239,9 @@ pub struct Replica<B: Base> {
     own: Signer,
     /// The signer for access changes, if this node has an owner's key.
     owner: Option<Signer>,
+    /// The last entry that was signed with a [borrowed](Self::as_owner) owner's key, and its time.
+    borrowed: Option<(EntryId, Hybrid)>,
+    sealing: sealing::Sealing,
     citations: CitationQueue,
     sessions: BTreeMap<PublicKey, Session>,
     /// Number of sessions started so far.
@@ -301,11 +312,8 @@ impl<B: Base> Replica<B> {
             Signer::new(key, feed)
         };
         let owner = keys.owner.filter(|key| genesis.is_owner(&key.public()));
-        let rows = store
-            .catalog()
-            .feeds()
-            .iter()
-            .map(|known| (known.id(), Row::of(known.id(), known.feed())));
+        let feeds = store.catalog().feeds().iter();
+        let rows = feeds.map(|known| (known.id(), Row::of(known.id(), known.feed())));
         let rows: BTreeMap<FeedId, Row> = rows.filter(|(_, row)| !row.is_empty()).collect();
         let mut replica = Self {
             space: genesis.space_id(),
@@ -320,6 +328,8 @@ impl<B: Base> Replica<B> {
             credentials: BTreeMap::new(),
             own: signer(keys.own),
             owner: owner.map(signer),
+            borrowed: None,
+            sealing: sealing::Sealing::default(),
             sessions: BTreeMap::new(),
             session_count: 0,
             branch_limiter: BranchLimiter::default(),
@@ -354,6 +364,9 @@ impl<B: Base> Replica<B> {
     fn load(&mut self) -> Result<(), B::Error> {
         let keys = self.owner.iter().chain([&self.own]).map(|signer| signer.key.public());
         self.store.own(keys.collect::<Vec<_>>());
+        if self.genesis.is_private() {
+            self.store.decrypt_as(self.own.key.clone());
+        }
         self.load_access()?;
         self.load_expulsion()?;
         self.load_doubt()?;
@@ -450,7 +463,7 @@ impl<B: Base> Replica<B> {
 
     fn rebuild_due(&self) -> Option<Time> {
         let (last, gap) = self.rebuilt;
-        (!self.store.stale().is_empty()).then_some(last + gap)
+        (!self.store.stale().is_empty() && !self.store.is_unlocking()).then_some(last + gap)
     }
 
     fn fail(&mut self) {
@@ -560,7 +573,9 @@ impl<B: Base> Replica<B> {
     }
 
     fn after_input(&mut self, now: Time) -> Result<(), B::Error> {
+        self.store.activate_keys(&self.access, false)?;
         self.carry(now)?;
+        self.schedule_sharing(now);
         self.store_doubt()
     }
 
@@ -587,13 +602,17 @@ impl<B: Base> Replica<B> {
             }
             Input::Write { token, draft, cites } => self.write(now, token, draft, &cites)?,
             Input::Edit { token, edits } => self.edit(now, token, &edits)?,
-            Input::Change { token, member, change } => self.change(now, token, member, change)?,
+            Input::Change { token, member, change } => {
+                let outcome = self.sign_amendments(now, &[Amendment::of(member, change)])?;
+                self.answer(token, outcome);
+            }
             Input::Discard { token, runs } => self.discard_all(now, token, &runs)?,
             Input::Offer { token, records } => self.offer_all(now, token, records)?,
             Input::Compare { peer } => self.compare_soon(now, peer),
             Input::Persisted { generation } => self.on_persisted(now, generation)?,
             Input::Failed => self.fail(),
             Input::Timeout => {
+                self.tend_keys(now)?;
                 self.drop_some(now)?;
                 self.rebuild(now)?;
                 self.withdraw_some(now)?;
@@ -647,7 +666,8 @@ impl<B: Base> Protocol for Replica<B> {
         }
         let dropping = self.dropping.map(|dropping| dropping.due);
         let sessions = self.sessions.values().map(Session::deadline).filter(|at| *at < Time::MAX);
-        let sessions = sessions.chain(self.withdrawal_due()).chain(self.rescue_due());
+        let sessions =
+            sessions.chain(self.withdrawal_due()).chain(self.rescue_due()).chain(self.keys_due());
         sessions.chain(self.rebuild_due()).chain(dropping).chain(self.carry_due()).min()
     }
 }

@@ -11,11 +11,8 @@ use super::{
     active_space, list::SpaceState,
 };
 use crate::{
-    log::proto::id::{EntryId, SpaceId},
-    replication::{
-        Member, SpaceStore, Status, SyncState,
-        proto::replica::{Input, Replica},
-    },
+    log::proto::id::SpaceId,
+    replication::{Member, SpaceStore, Status, SyncState, proto::replica::Replica, request::Job},
 };
 
 /// Free disk space required to accept users' writes, in bytes.
@@ -50,10 +47,7 @@ impl Driver {
     fn dispatch(&mut self, request: Request) {
         match request {
             // Send errors are ignored: the caller may be gone.
-            Request::Edit { reply, .. }
-            | Request::Change { reply, .. }
-            | Request::Restate { reply, .. }
-            | Request::Discard { reply, .. }
+            Request::Edit { reply, .. } | Request::Write { reply, .. }
                 if !self.has_disk_space() =>
             {
                 let _ = reply.send(Err(WriteFailed::DiskFull));
@@ -84,15 +78,15 @@ impl Driver {
             Request::SaveFile { space, document, file, writer } => {
                 self.save_file(space, &document, &file, writer);
             }
-            Request::Change { space, member, change, reply } => {
-                self.write(space, reply, |token| Input::Change { token, member, change });
-            }
-            Request::Discard { space, runs, reply } => {
-                self.write(space, reply, |token| Input::Discard { token, runs });
+            Request::Write { space, write, reply } => self.run_job(space, write, Some(reply)),
+            Request::Visit { space, visit } => self.run_job(space, visit, None),
+            Request::KeeperQuota(bytes) => {
+                self.keeper_quota = bytes;
+                self.spaces.values_mut().for_each(|open| open.replica.set_keeper_quota(bytes));
             }
             Request::NearLimit { space, usage } => self.on_near_limit(space, usage),
             Request::AdmitCompaction { space, reply } => self.admit_compaction(&space, reply),
-            Request::Restate { space, entries, reply } => self.restate(space, &entries, reply),
+
             Request::Presence { space, request } => self.on_presence_request(space, request),
             Request::Members { space, reply } => self.inspect(&space, reply, Member::all),
             Request::Role { space, member, reply } => {
@@ -149,25 +143,18 @@ impl Driver {
         let _ = reply.send(open.is_none_or(|open| open.replica.admit_compaction()));
     }
 
-    fn restate(&mut self, space: SpaceId, entries: &[EntryId], reply: Reply) {
+    fn run_job(&mut self, space: SpaceId, Job(job): Job, reply: Option<Reply>) {
+        self.pause_on_congested(space);
         let now = self.now();
         let Some(open) = active_space(&mut self.spaces, &space) else {
-            return drop(reply.send(Err(WriteFailed::Left)));
+            if let Some(reply) = reply {
+                let _ = reply.send(Err(WriteFailed::Left));
+            }
+            return;
         };
         open.last_token += 1;
-        open.waiting.insert(open.last_token, vec![(Vec::new(), reply)]);
-        open.replica.restate(now, open.last_token, entries);
+        open.waiting.extend(reply.map(|reply| (open.last_token, vec![(Vec::new(), reply)])));
+        job(&mut open.replica, now, open.last_token);
         self.drain(space);
-    }
-
-    /// Submits a write other than an edit.
-    fn write(&mut self, space: SpaceId, reply: Reply, input: impl FnOnce(u64) -> Input) {
-        let Some(open) = active_space(&mut self.spaces, &space) else {
-            return drop(reply.send(Err(WriteFailed::Left)));
-        };
-        open.last_token += 1;
-        let token = open.last_token;
-        open.waiting.insert(token, vec![(Vec::new(), reply)]);
-        self.handle(space, input(token));
     }
 }

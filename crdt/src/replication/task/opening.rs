@@ -24,7 +24,7 @@ use crate::{
     },
     replication::{
         EventSource, OpenError, TaskSet,
-        proto::replica::{Change, Config, Input, Keys, Replica, Warning},
+        proto::replica::{Change, Config, DEFAULT_KEEPER_QUOTA, Input, Keys, Replica, Warning},
     },
 };
 
@@ -106,6 +106,8 @@ impl Driver {
             answered: 0,
             linger_until: Time::ZERO,
             disk: DiskCheck::UNKNOWN,
+            keeper_quota: DEFAULT_KEEPER_QUOTA,
+            changed: Default::default(),
             faults,
             stopped: None,
             store,
@@ -178,6 +180,10 @@ impl Driver {
         let mut replica =
             Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?;
         replica.handle(self.now(), Input::Wall(wall()));
+        replica.set_keeper_quota(self.keeper_quota);
+        if genesis.is_private() {
+            self.changed.insert(space);
+        }
         if self.saved_tips.restored.remove(&space) {
             replica.note_restored();
         }

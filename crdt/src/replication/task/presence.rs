@@ -33,9 +33,9 @@ pub(super) struct Listening {
 pub(crate) fn is_visible(mode: Mode, role: Option<Role>) -> bool {
     match mode {
         // Reading requires a grant, so every member is visible.
-        Mode::Granted => role.is_some(),
+        Mode::Granted | Mode::Group(_) | Mode::Private => role.is_some(),
         // Anyone can read this space, so only writers are visible.
-        _ => role >= Some(Role::Writer),
+        Mode::Readable | Mode::Open => role >= Some(Role::Writer),
     }
 }
 
@@ -65,9 +65,13 @@ impl Driver {
     pub(super) fn refresh_presence(&mut self, space: SpaceId, has_new_entries: bool) {
         let Some(open) = self.spaces.get(&space) else { return };
         let Some(listening) = &open.presence else { return };
-        if !listening.listeners.peers().eq(open.replica.peers()) {
+        // In a private space, presence goes only to those who get keys, and never over a topic.
+        let is_private = open.opened.genesis.is_private();
+        let may_listen = |peer: &PublicKey| !is_private || open.replica.access().is_recipient(peer);
+        let peers = || open.replica.peers().filter(may_listen);
+        if !listening.listeners.peers().eq(peers()) {
             let peers: BTreeMap<_, _> =
-                open.replica.peers().map(|peer| (peer, self.is_old_peer(&peer))).collect();
+                peers().map(|peer| (peer, !is_private && self.is_old_peer(&peer))).collect();
             self.update_presence(space, |listeners| listeners.set_peers(peers));
         } else if has_new_entries {
             self.update_presence(space, |_| Frames::new());

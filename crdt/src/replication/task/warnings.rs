@@ -30,6 +30,8 @@ pub(super) fn problem(warning: &Warning) -> Problem {
         Warning::NearLimit(_) | Warning::RevokedTooMuch { .. } => (ProblemKind::Limit, None),
         Warning::Expelled => (ProblemKind::Expelled, None),
         Warning::Demoted { .. } => (ProblemKind::Demoted, None),
+        Warning::Keeper => (ProblemKind::Keeper, None),
+        Warning::Locked { author, .. } => (ProblemKind::Locked, Some(author)),
         Warning::NoRole => (ProblemKind::NoRole, None),
         Warning::Denied { peer } => (ProblemKind::Denied, Some(peer)),
         Warning::Refused { peer, .. } | Warning::LacksLateFeeds { peer } => {
@@ -46,6 +48,10 @@ const EXPELLED: &str = "this node was expelled from the space: it can't write, a
                         again, or close or delete the space on this node";
 const NO_ROLE: &str = "this node has no role in the space, so it receives nothing: ask an admin to \
                        grant it one";
+
+const KEEPER: &str = "this node is a keeper: it stores the space, and only members can read it";
+const LOCKED: &str = "can't be read yet, because their keys haven't arrived: let a writer that \
+                      reads them sync, or if none is left, recover with the words again";
 
 fn describe(warning: &Warning, now: Wall) -> String {
     match warning {
@@ -70,6 +76,8 @@ fn describe(warning: &Warning, now: Wall) -> String {
         Warning::NearLimit(usage) => usage.to_string(),
         Warning::Expelled => EXPELLED.to_owned(),
         Warning::NoRole => NO_ROLE.to_owned(),
+        Warning::Keeper => KEEPER.to_owned(),
+        Warning::Locked { entries, .. } => format!("{entries} entries {LOCKED}"),
         Warning::Demoted { from, to } => {
             format!("this node was demoted from {from} to {to}: a new grant can restore its role")
         }
@@ -120,6 +128,10 @@ const fn explain(reason: Reason) -> &'static str {
         Reason::Limit => {
             "the space has reached a limit on feeds or access changes there; upgrade both nodes, \
              or copy the data to a new space"
+        }
+        Reason::Quota => {
+            "it is a keeper whose quota for the space is used up; raise keeper.space_quota there, \
+             or compact the space"
         }
         Reason::Fork => {
             "this node's key has signed conflicting entries; stop any copy of its data folder, \

@@ -1,6 +1,7 @@
 //! A device: a replica with a disk that syncs at once.
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, LazyLock},
 };
@@ -11,7 +12,7 @@ use aether_crdt::proto::{
     entry::{Collection, Kind},
     id::{EntryId, Position},
     map::{self, Action, Edit},
-    replica::{Config, Input, Keys, Output, Replica},
+    replica::{Amendment, Config, Input, Keys, Output, Replica},
     space::{Genesis, Mode, Role},
     time::Wall,
 };
@@ -25,9 +26,24 @@ const OWNER_KEY: usize = 7;
 
 pub(super) static KEYS: LazyLock<Vec<SecretKey>> =
     LazyLock::new(|| (1..=8).map(|seed| SecretKey::from_bytes([seed; 32])).collect());
-pub(super) static GENESIS: LazyLock<Genesis> = LazyLock::new(|| {
-    Genesis::new(Mode::Granted, [7; 16], "notes", [KEYS[OWNER_KEY].public()]).unwrap()
-});
+
+/// The kind of space that a thread's devices have.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Setting {
+    Granted,
+    Private,
+    /// A private space whose server is a keeper.
+    Kept,
+}
+
+thread_local! {
+    pub(super) static SETTING: Cell<Setting> = const { Cell::new(Setting::Granted) };
+}
+
+pub(super) fn genesis() -> Genesis {
+    let mode = if SETTING.get() == Setting::Granted { Mode::Granted } else { Mode::Private };
+    Genesis::new(mode, [7; 16], "notes", [KEYS[OWNER_KEY].public()]).unwrap()
+}
 
 pub(super) fn map() -> Collection {
     Collection::new(Kind::Map, "settings")
@@ -59,8 +75,7 @@ fn open(number: usize, disk: Disk, tips: impl IntoIterator<Item = EntryId>) -> R
     // A device that has written draws other feed ids after its restart.
     let mut seed = [u8::try_from(number).unwrap(); 32];
     seed[..8].copy_from_slice(&(disk.len() as u64).to_be_bytes());
-    let mut replica =
-        Replica::open(Config::default(), GENESIS.clone(), keys, seed, disk, tips).unwrap();
+    let mut replica = Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap();
     replica.handle(Time::ZERO, Input::Wall(WALL));
     replica
 }
@@ -99,6 +114,16 @@ impl Device {
     /// Handles an input. Returns whether it was a write that is now acknowledged.
     pub(super) fn handle(&mut self, input: Input) -> bool {
         self.replica.handle(self.now, input);
+        self.drain()
+    }
+
+    pub(super) fn grant_keeper(&mut self, device: usize) -> bool {
+        let member = KEYS[device].public();
+        self.replica.amend(self.now, 0, &[Amendment::Grant { member, role: None, person: None }]);
+        self.drain()
+    }
+
+    fn drain(&mut self) -> bool {
         let mut is_written = false;
         let mut is_rebuilt = false;
         while let Some(output) = self.replica.poll_output() {
@@ -181,7 +206,7 @@ impl Device {
 
     /// Imports an archive of a disk.
     pub(super) fn import(&mut self, disk: Disk) {
-        let Ok(mut export) = Export::begin(&GENESIS, disk);
+        let Ok(mut export) = Export::begin(&genesis(), disk);
         let mut decoder = Decoder::default();
         let mut records = Vec::new();
         while let Ok(Some(bytes)) = export.next_bytes() {

@@ -23,7 +23,7 @@ use aether_crdt::proto::{
 };
 use autosurgeon::{Hydrate, Reconcile};
 
-use super::device::{Device, GENESIS, WALL};
+use super::device::{Device, WALL, genesis};
 
 #[derive(Default, Hydrate, Reconcile)]
 struct NoteV1 {
@@ -51,7 +51,7 @@ pub(super) struct Editor {
 }
 
 fn actor(feed: &FeedId, slot: u8) -> ActorId {
-    ActorId::of(&GENESIS.space_id(), &NOTE, feed, slot)
+    ActorId::of(&genesis().space_id(), &NOTE, feed, slot)
 }
 
 impl Device {
@@ -66,7 +66,7 @@ impl Device {
         let settings = Settings { actor, unit: TextUnit::default(), limit: DEFAULT_LIMIT };
         let mut state = Document::asleep(Config::new(settings));
         state.set_quiet(true);
-        let mut log = LogReader::new(GENESIS.space_id(), *NOTE, feed);
+        let mut log = LogReader::new(genesis().space_id(), *NOTE, feed);
         let disk = &*self.replica.base_mut();
         if let Ok(Some(file)) = store::file(disk, &NOTE) {
             let (resumed, saved) = log.resume(&file).unwrap();
@@ -213,7 +213,7 @@ impl Device {
         for Ok((_, local, tip)) in store::changes(rows, &NOTE, Position::ZERO) {
             let entry = store::entry(rows, local, tip).unwrap().unwrap();
             let header = entry.header();
-            for (_, op) in entry.payload().ops() {
+            for (_, op) in entry.plain().ops() {
                 count += usize::from(assembler.push(&header.space(), header.feed(), op).is_some());
             }
         }

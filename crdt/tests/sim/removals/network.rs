@@ -1,13 +1,13 @@
 //! Devices that meet in pairs.
 
-use std::{thread, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, thread, time::Duration};
 
 use aether_crdt::proto::{
     replica::{Change, Input, Replica},
     space::Role,
 };
 
-use super::device::{Device, Disk, KEYS};
+use super::device::{Device, Disk, KEYS, SETTING, Setting};
 
 pub(super) const OWNER: usize = 0;
 pub(super) const ADMIN: usize = 1;
@@ -20,7 +20,7 @@ pub(super) const GUEST: usize = 5;
 pub(super) const DEVICES: usize = 6;
 
 thread_local! {
-    static FOUNDED: Vec<Replica<Disk>> = found();
+    static FOUNDED: RefCell<BTreeMap<Setting, Vec<Replica<Disk>>>> = RefCell::default();
 }
 
 /// Returns the replicas once the owner has granted the roles. The last one is for a late import.
@@ -28,6 +28,10 @@ fn found() -> Vec<Replica<Disk>> {
     let mut owner = Device::new(OWNER);
     let roles = [Role::Admin, Role::Admin, Role::Writer, Role::Writer, Role::Reader];
     for (key, role) in KEYS.iter().zip(roles) {
+        if role == Role::Reader && SETTING.get() == Setting::Kept {
+            owner.grant_keeper(SERVER);
+            continue;
+        }
         owner.handle(Input::Change { token: 0, member: key.public(), change: Change::Grant(role) });
     }
     let disk = owner.replica.base_mut().clone();
@@ -40,7 +44,9 @@ fn found() -> Vec<Replica<Disk>> {
 }
 
 fn founded(number: usize) -> Device {
-    Device::of(number, FOUNDED.with(|replicas| replicas[number].clone()))
+    FOUNDED.with_borrow_mut(|all| {
+        Device::of(number, all.entry(SETTING.get()).or_insert_with(found)[number].clone())
+    })
 }
 
 pub(super) struct Network {
@@ -162,7 +168,8 @@ impl Network {
     /// Checks that the members agree with a new device that imports the owner's archive, and
     /// returns that device.
     pub(super) fn agreed(&mut self, members: &[usize]) -> Device {
-        let mut late = founded(DEVICES);
+        // Only a member's key opens a private archive.
+        let mut late = founded(if SETTING.get() == Setting::Granted { DEVICES } else { SERVER });
         late.now = self.devices[OWNER].now;
         late.import(self.devices[OWNER].replica.base_mut().clone());
         late.tick();

@@ -3,12 +3,12 @@
 use aether_crdt::proto::{entry::Draft, id::Position, map::Action, replica::Input};
 
 use super::{
-    device::{Device, map},
+    device::{Device, SETTING, Setting, map},
     network::{ADMIN, FRIEND, Network, OWNER, PHONE},
 };
 
 /// Returns a copy of a device that goes on with the same feed and actor slots.
-fn snapshot(network: &mut Network, number: usize) -> Device {
+pub(super) fn snapshot(network: &mut Network, number: usize) -> Device {
     let device = &mut network.devices[number];
     device.close();
     let mut copy = Device::of(number, device.replica.clone());
@@ -16,7 +16,7 @@ fn snapshot(network: &mut Network, number: usize) -> Device {
     copy
 }
 
-fn roll_back(network: &mut Network, number: usize, mut snapshot: Device) {
+pub(super) fn roll_back(network: &mut Network, number: usize, mut snapshot: Device) {
     snapshot.now = network.devices[number].now;
     network.devices[number] = snapshot;
 }
@@ -45,6 +45,7 @@ fn cases() -> u8 {
 #[test]
 fn both_branches_and_all_that_was_built_on_them_stay_once() {
     for case in 0..cases() {
+        SETTING.set(if case % 4 < 2 { Setting::Granted } else { Setting::Private });
         let mut network = Network::new();
         network.devices[PHONE].write('a');
         let copy = snapshot(&mut network, PHONE);

@@ -2,7 +2,7 @@
 
 use aether_core::PublicKey;
 
-use super::{Access, FeedStatus, Full, Void, capacity::reference_count};
+use super::{Access, FeedStatus, Full, MAX_PRIVATE_MEMBERS, Void, capacity::reference_count};
 use crate::log::proto::{
     entry::{AccessError, AccessOp, Authority, FeedPin, MAX_OVER, MAX_PINS},
     id::FeedId,
@@ -60,6 +60,15 @@ pub enum ChangeError {
     /// The space has no capacity for more access operations.
     #[error("limit reached")]
     Full(#[from] Full),
+    /// The member is a keeper already.
+    #[error("the member is already a keeper")]
+    Keeper,
+    /// Nothing can be encrypted for the member's key.
+    #[error("invalid member key: use the id that the member's node reports")]
+    Key,
+    /// A private space has as many members as it can have.
+    #[error("the private space has {MAX_PRIVATE_MEMBERS} members, which is the limit: expel one")]
+    TooManyMembers,
 }
 
 impl Access {
@@ -75,6 +84,19 @@ impl Access {
         member: PublicKey,
         role: Role,
     ) -> Result<AccessOp, ChangeError> {
+        self.admission(feed, authority, member, Some(role), None)
+    }
+
+    /// Like [`grant`](Self::grant), also for a keeper, which has no role, and for a person's node.
+    pub(crate) fn admission(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+        member: PublicKey,
+        given: Option<Role>,
+        person: Option<PublicKey>,
+    ) -> Result<AccessOp, ChangeError> {
+        let role = given.unwrap_or(Role::Reader);
         let rank = self.authoring_rank(feed, authority)?;
         if self.genesis().is_owner(&member) || role == Role::Owner {
             return Err(ChangeError::Owner);
@@ -82,7 +104,9 @@ impl Access {
         if role >= rank {
             return Err(ChangeError::Above { rank, role });
         }
-        if let Some(role) = self.role_of(&member).filter(|has| *has >= role) {
+        if self.genesis().is_private() {
+            self.check_private_grant(member, given, person)?;
+        } else if let Some(role) = self.role_of(&member).filter(|has| *has >= role) {
             return Err(ChangeError::Has { role });
         }
         let removals = self.removals(member, role).take(MAX_OVER + 1).map(|id| id.hash);
@@ -91,9 +115,30 @@ impl Access {
             return Err(ChangeError::TooManyRemovals);
         }
         over.sort_unstable();
-        let change = AccessOp::Grant { member, role, over };
+        let change = match (given, person) {
+            (Some(role), None) => AccessOp::Grant { member, role, over },
+            (role, person) => AccessOp::Admit { member, role, person, over },
+        };
         self.check_capacity(feed, authority, &change)?;
         Ok(change)
+    }
+
+    fn check_private_grant(
+        &self,
+        member: PublicKey,
+        role: Option<Role>,
+        person: Option<PublicKey>,
+    ) -> Result<(), ChangeError> {
+        let alike = self.grants(&member).filter(|grant| person.is_none() || grant.person == person);
+        match alike.map(|grant| grant.role).max().filter(|has| *has >= role) {
+            Some(Some(role)) => Err(ChangeError::Has { role }),
+            Some(None) => Err(ChangeError::Keeper),
+            None if member.check().is_err() => Err(ChangeError::Key),
+            None if self.has_grant(&member) || self.members().count() < MAX_PRIVATE_MEMBERS => {
+                Ok(())
+            }
+            None => Err(ChangeError::TooManyMembers),
+        }
     }
 
     /// Creates the operations that remove a member, to be written in order as consecutive entries

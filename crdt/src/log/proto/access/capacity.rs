@@ -23,7 +23,8 @@ pub(super) const RESERVE: usize = 16;
 /// discarded ranges.
 pub(super) const fn reference_count(change: &AccessOp) -> usize {
     match change {
-        AccessOp::Grant { over, .. } => over.len(),
+        AccessOp::Grant { over, .. } | AccessOp::Admit { over, .. } => over.len(),
+        AccessOp::Bar { .. } => 0,
         AccessOp::Remove { pins, .. } => pins.len(),
         AccessOp::Discard { runs, .. } => runs.len(),
     }

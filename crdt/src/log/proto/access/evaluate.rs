@@ -173,25 +173,32 @@ impl Access {
                 Some(Role::Writer)
             }
             Mode::Open | Mode::Readable => Some(Role::Reader),
-            Mode::Granted | Mode::Group(_) => None,
+            Mode::Granted | Mode::Group(_) | Mode::Private => None,
         };
         self.granted_role(member).max(everyone)
     }
 
     /// Returns the highest granted role that no removal revokes.
     pub(super) fn granted_role(&self, member: &PublicKey) -> Option<Role> {
+        self.standing_grants(member).map(|(_, role)| role).max()
+    }
+
+    /// Returns the grants that no removal revokes.
+    pub(super) fn standing_grants(
+        &self,
+        member: &PublicKey,
+    ) -> impl Iterator<Item = (EntryId, Role)> {
         let below_admin: Vec<EntryId> = self.removals(*member, Role::Writer).collect();
         let below_owner: Vec<EntryId> = self.removals(*member, Role::Admin).collect();
-        let granted = self.ops_about(*member).filter_map(|(_, change)| {
+        self.ops_about(*member).filter_map(move |(id, change)| {
             let AccessOp::Grant { role, over, .. } = change else { return None };
             let removals = if *role == Role::Admin { &below_owner } else { &below_admin };
             // Compare lengths first: a grant that lists fewer removals can't override them all.
             // This bounds the cost, since a grant's list is short.
             let stands = removals.len() <= over.len()
                 && removals.iter().all(|removal| overrides(over, removal));
-            stands.then_some(*role)
-        });
-        granted.max()
+            stands.then_some((id, *role))
+        })
     }
 
     /// Returns the chains of entries that a member's effective removals preserve but that this

@@ -11,6 +11,15 @@ impl Access {
         self.removals(member, Role::Reader)
     }
 
+    /// Whether a key has a removal, and no role since.
+    pub(crate) fn is_expelled(&self, member: PublicKey) -> bool {
+        self.removals_of(member).next().is_some() && self.role_of(&member).is_none()
+    }
+
+    pub(crate) fn is_barred(&self, member: PublicKey) -> bool {
+        self.ops_about(member).any(|(_, change)| matches!(change, AccessOp::Bar { .. }))
+    }
+
     /// Returns the effective grants and removals of a member.
     pub(crate) fn changes_of(&self, member: PublicKey) -> impl Iterator<Item = EntryId> {
         self.ops_about(member).map(|(id, _)| id)

@@ -6,8 +6,9 @@
 //! else in the copied entry has an effect.
 //!
 //! A copy includes the signed header, so a writer can't invent a change in another author's name.
-//! It consists of the header's length (2 bytes), the header and the payload. That may exceed one
-//! entry, so it is cut into pieces, which are written in order to one feed:
+//! It consists of the header's length (2 bytes), the header, the payload and, if that is encrypted,
+//! its key. That may exceed one entry, so it is cut into pieces, which are written in order to one
+//! feed:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -23,7 +24,7 @@ use aether_core::wire::{Reader, Writer};
 
 use super::op;
 use crate::log::proto::{
-    entry::{Entry, Header, MAX_HEADER, MAX_PAYLOAD, Payload},
+    entry::{ContentKey, Entry, Header, MAX_HEADER, MAX_PAYLOAD, Payload},
     id::{FeedId, SpaceId},
 };
 
@@ -31,7 +32,7 @@ const VERSION: u8 = 2;
 const FIRST: u8 = 1;
 const LAST: u8 = 2;
 const PIECE_BYTES: usize = MAX_PAYLOAD / 2;
-const MAX_COPY: usize = 2 + MAX_HEADER + MAX_PAYLOAD;
+const MAX_COPY: usize = 2 + MAX_HEADER + MAX_PAYLOAD + ContentKey::LEN;
 
 /// Returns the operations that carry a copy of an entry.
 pub fn ops(entry: &Entry) -> Vec<Vec<u8>> {
@@ -53,6 +54,9 @@ pub(crate) const fn is_piece(op: &[u8]) -> bool {
 pub(crate) fn encode(entry: &Entry) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.bytes16(&entry.header().encode()).slice(entry.payload().as_bytes());
+    if let Some(opened) = entry.opened() {
+        writer.array(opened.key.as_bytes());
+    }
     writer.finish()
 }
 
@@ -60,7 +64,12 @@ pub(crate) fn encode(entry: &Entry) -> Vec<u8> {
 pub(crate) fn decode(space: &SpaceId, bytes: &[u8]) -> Option<Entry> {
     let mut reader = Reader::new(bytes);
     let header = Header::decode(reader.bytes16(MAX_HEADER).ok()?).ok()?;
-    verify(space, header, Payload::decode(reader.rest().to_vec()).ok()?)
+    let payload = reader.slice(header.content().bytes.try_into().ok()?).ok()?;
+    let entry = verify(space, header, Payload::decode(payload.to_vec()).ok()?)?;
+    match reader.rest() {
+        [] => Some(entry),
+        key => op::open(&entry, &ContentKey::from_bytes(key.try_into().ok()?)),
+    }
 }
 
 /// Checks everything about an entry that doesn't depend on other entries.

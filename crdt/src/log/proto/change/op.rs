@@ -13,7 +13,7 @@
 
 use super::{ActorId, Change, DecodeError};
 use crate::log::proto::{
-    entry::{Entry, Kind},
+    entry::{ContentKey, Entry, Kind},
     id::SpaceId,
 };
 
@@ -32,6 +32,11 @@ pub const fn read_op(op: &[u8]) -> Option<(u8, &[u8])> {
     }
 }
 
+/// Returns an entry with its plaintext, if the key yields one that passes [`check`].
+pub(crate) fn open(entry: &Entry, key: &ContentKey) -> Option<Entry> {
+    entry.open(key).filter(|opened| check(&entry.header().space(), opened).is_ok())
+}
+
 /// Checks that an entry's changes satisfy the decoding rules A1 to A10, and that their actors
 /// belong to the entry's author. No replica may store an entry that fails this check.
 ///
@@ -39,7 +44,7 @@ pub const fn read_op(op: &[u8]) -> Option<(u8, &[u8])> {
 /// The error of the first invalid change.
 pub fn check(space: &SpaceId, entry: &Entry) -> Result<(), DecodeError> {
     let feed = entry.header().feed();
-    let ops = entry.payload().ops().filter(|(of, _)| of.kind() == Kind::Document);
+    let ops = entry.plain().ops().filter(|(of, _)| of.kind() == Kind::Document);
     for (document, op) in ops {
         let Some((slot, chunk)) = read_op(op) else { continue };
         Change::decode(chunk, &ActorId::of(space, document, &feed, slot))?;

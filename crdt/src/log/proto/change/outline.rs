@@ -30,7 +30,7 @@ impl Outline {
 
 /// Returns an entry's operations on a document.
 pub(crate) fn ops_in(entry: &Entry, document: Collection) -> impl Iterator<Item = &[u8]> {
-    entry.payload().ops().filter(move |(of, _)| **of == document).map(|(_, op)| op)
+    entry.plain().ops().filter(move |(of, _)| **of == document).map(|(_, op)| op)
 }
 
 /// Returns an entry's changes of a document with their chunks, except for those in copies.

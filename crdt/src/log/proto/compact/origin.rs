@@ -43,7 +43,7 @@ impl Origin {
 
     /// Returns the origin that an entry states.
     pub(crate) fn of(entry: &Entry) -> Option<Self> {
-        let (collection, bytes) = entry.payload().ops().next()?;
+        let (collection, bytes) = entry.plain().ops().next()?;
         Self::decode(bytes).filter(|_| collection.kind() != Kind::Document)
     }
 

@@ -78,9 +78,9 @@ impl UnlistedTemplates {
     /// Returns whether the entry has the first change of an actor.
     fn read_entry(&mut self, entry: &Entry) -> bool {
         let header = entry.header();
-        let lists = entry.payload().groups().iter().any(|group| *group.collection() == *RECORDS);
+        let lists = entry.plain().groups().iter().any(|group| *group.collection() == *RECORDS);
         let mut has_first = false;
-        for (document, op) in entry.payload().ops().filter(|(of, _)| of.kind() == Kind::Document) {
+        for (document, op) in entry.plain().ops().filter(|(of, _)| of.kind() == Kind::Document) {
             if lists || self.earliest.get(document) == Some(&LISTED) {
                 self.lower(*document, LISTED);
                 continue;

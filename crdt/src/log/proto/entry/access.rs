@@ -22,6 +22,9 @@ pub const MAX_RUNS: usize = 384;
 /// Maximum encoded size of an access operation, in bytes. No known operation reaches it.
 pub const MAX_ACCESS_OP: usize = 6_400;
 
+/// The byte that an admission has in place of a role.
+const KEEPER: u8 = 255;
+
 /// The last entry of a feed that is preserved when its author is removed from the space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeedPin {
@@ -84,6 +87,14 @@ impl Run {
 /// | 40 | the feed |
 /// | 2 | number of runs, 1 to 384 |
 /// | 16 each | runs: first and last entry number; ascending and non-adjacent |
+///
+/// | bytes | an admission |
+/// |---|---|
+/// | 1 | kind, 4 |
+/// | 34 + 32 each | as in a grant, and the role 255 is a keeper's |
+/// | 0 or 32 | the person's public key, if there is one |
+///
+/// A bar is the kind, 5, and the member's public key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AccessOp {
@@ -115,6 +126,23 @@ pub enum AccessOp {
         /// The entries, as ascending, non-adjacent runs.
         runs: Vec<Run>,
     },
+    /// A grant that only a private space has: to a keeper, or to a person's device.
+    Admit {
+        /// The grantee.
+        member: PublicKey,
+        /// The role, or `None` for a keeper, which is sent entries like a reader, but no keys.
+        role: Option<Role>,
+        /// The person whose device or keeper the grantee is.
+        person: Option<PublicKey>,
+        /// As in a grant.
+        over: Vec<Hash>,
+    },
+    /// Notes in a private space that a person has lost a device, so that no admin admits it because
+    /// of an older card. Unlike a removal it revokes nothing, so a partial replica may sign it.
+    Bar {
+        /// The device.
+        member: PublicKey,
+    },
 }
 
 impl AccessOp {
@@ -125,11 +153,18 @@ impl AccessOp {
         match self {
             Self::Grant { member, role, over } => {
                 writer.u8(1).u8(role.to_byte().ok_or(AccessError::Role)?);
-                writer.array(member.as_bytes()).u8(count(over.len()));
-                for hash in over {
-                    writer.array(hash.as_bytes());
+                write_grantee(&mut writer, member, over);
+            }
+            Self::Admit { member, role, person, over } => {
+                writer
+                    .u8(4)
+                    .u8(role.map_or(Some(KEEPER), Role::to_byte).ok_or(AccessError::Role)?);
+                write_grantee(&mut writer, member, over);
+                if let Some(person) = person {
+                    writer.array(person.as_bytes());
                 }
             }
+            Self::Bar { member } => drop(writer.u8(5).array(member.as_bytes())),
             Self::Remove { member, pins, more } => {
                 writer.u8(2).array(member.as_bytes()).u8((*more).into()).u8(count(pins.len()));
                 for pin in pins {
@@ -154,9 +189,8 @@ impl AccessOp {
         let op = match reader.u8()? {
             1 => {
                 let role = Role::from_byte(reader.u8()?).ok_or(AccessError::Role)?;
-                let member = PublicKey::from_bytes(reader.array()?);
-                let over = (0..reader.u8()?).map(|_| Ok(Hash::from_bytes(reader.array()?)));
-                Self::Grant { member, role, over: over.collect::<Result<_, WireError>>()? }
+                let (member, over) = read_grantee(&mut reader)?;
+                Self::Grant { member, role, over }
             }
             2 => {
                 let member = PublicKey::from_bytes(reader.array()?);
@@ -177,6 +211,16 @@ impl AccessOp {
                     .map(|_| Ok(Run { first: reader.u64()?, last: reader.u64()? }));
                 Self::Discard { feed, runs: runs.collect::<Result<_, WireError>>()? }
             }
+            4 => {
+                let role = match reader.u8()? {
+                    KEEPER => None,
+                    byte => Some(Role::from_byte(byte).ok_or(AccessError::Role)?),
+                };
+                let (member, over) = read_grantee(&mut reader)?;
+                let person = reader.array().ok().map(PublicKey::from_bytes);
+                Self::Admit { member, role, person, over }
+            }
+            5 => Self::Bar { member: PublicKey::from_bytes(reader.array()?) },
             kind => return Err(AccessError::Kind { kind }),
         };
         reader.end()?;
@@ -186,12 +230,13 @@ impl AccessOp {
 
     fn check(&self) -> Result<(), AccessError> {
         match self {
-            Self::Grant { over, .. } => {
+            Self::Grant { over, .. } | Self::Admit { over, .. } => {
                 if over.len() > MAX_OVER {
                     return Err(AccessError::TooMany);
                 }
                 ascending(over)
             }
+            Self::Bar { .. } => Ok(()),
             Self::Remove { pins, .. } => {
                 if pins.len() > MAX_PINS {
                     return Err(AccessError::TooMany);
@@ -215,6 +260,19 @@ impl AccessOp {
             }
         }
     }
+}
+
+fn write_grantee(writer: &mut Writer, member: &PublicKey, over: &[Hash]) {
+    writer.array(member.as_bytes()).u8(count(over.len()));
+    for hash in over {
+        writer.array(hash.as_bytes());
+    }
+}
+
+fn read_grantee(reader: &mut Reader<'_>) -> Result<(PublicKey, Vec<Hash>), WireError> {
+    let member = PublicKey::from_bytes(reader.array()?);
+    let over = (0..reader.u8()?).map(|_| Ok(Hash::from_bytes(reader.array()?)));
+    Ok((member, over.collect::<Result<_, WireError>>()?))
 }
 
 fn ascending<T: Ord>(list: &[T]) -> Result<(), AccessError> {

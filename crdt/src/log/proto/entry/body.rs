@@ -128,10 +128,8 @@ impl Body {
         writer.array(self.content.root.as_bytes());
         writer.u8(u8::try_from(self.frontier.len()).expect("a frontier has at most 64 rows"));
         self.frontier.iter().for_each(|row| row.write(&mut writer));
-        match self.authority {
-            None => {}
-            Some(Authority::Genesis) => drop(writer.array(&[0; EntryId::LEN])),
-            Some(Authority::Grant(grant)) => grant.write(&mut writer),
+        if let Some(authority) = self.authority {
+            write_authority(&mut writer, authority);
         }
         if let Some(access) = access {
             writer.bytes16(&access);
@@ -175,7 +173,14 @@ impl Body {
     }
 }
 
-fn read_authority(reader: &mut Reader<'_>) -> Result<Authority, WireError> {
+pub(super) fn write_authority(writer: &mut Writer, authority: Authority) {
+    match authority {
+        Authority::Genesis => drop(writer.array(&[0; EntryId::LEN])),
+        Authority::Grant(grant) => grant.write(writer),
+    }
+}
+
+pub(super) fn read_authority(reader: &mut Reader<'_>) -> Result<Authority, WireError> {
     let bytes: [u8; EntryId::LEN] = reader.array()?;
     if bytes == [0; EntryId::LEN] {
         return Ok(Authority::Genesis);

@@ -1,12 +1,16 @@
 //! Drafts: building valid entries.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use aether_core::{Hash, SecretKey, wire::Writer};
 
 use super::{
-    AccessOp, Authority, Checked, Collection, Entry, Header, HeaderError, MAX_FRONTIER, MAX_GROUPS,
-    MAX_OPS, MAX_PAYLOAD, Payload, PayloadError, body::Body,
+    AccessOp, Authority, Checked, Collection, ContentKey, Entry, Header, HeaderError, MAX_FRONTIER,
+    MAX_GROUPS, MAX_OPS, MAX_PAYLOAD, Opened, Payload, PayloadError, SEALED, body::Body,
+    cipher::CIPHERTEXT_OVERHEAD, sealed::is_unencrypted,
 };
 use crate::log::proto::{
     id::{EntryId, FeedId, SpaceId},
@@ -15,6 +19,8 @@ use crate::log::proto::{
 
 /// Bytes of a group without its operations.
 const GROUP_OVERHEAD: usize = 16 + 1 + 4;
+/// Bytes that encryption adds to a payload.
+const SEALING_OVERHEAD: usize = GROUP_OVERHEAD + 4 + CIPHERTEXT_OVERHEAD;
 
 /// The position of a new entry in its feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +70,8 @@ pub struct Draft {
     frontier: BTreeSet<EntryId>,
     cited: Option<Hybrid>,
     access: Option<AccessOp>,
+    /// The key under which the operations are encrypted when the draft is signed.
+    key: Option<Box<ContentKey>>,
 }
 
 impl Draft {
@@ -73,18 +81,32 @@ impl Draft {
         Self::default()
     }
 
+    /// Creates an empty draft that stays one entry if it is [sealed](Self::seal).
+    pub(crate) fn with_room_to_seal() -> Self {
+        Self { bytes: SEALING_OVERHEAD, ..Self::default() }
+    }
+
     /// Appends an operation. Fails without effect if the payload is full.
     pub fn op(&mut self, collection: Collection, op: Vec<u8>) -> Result<&mut Self, DraftError> {
         let known = self.groups.contains_key(&collection);
-        let more = op.len().saturating_add(4 + if known { 0 } else { GROUP_OVERHEAD });
-        let bytes = self.bytes.saturating_add(more);
+        let bytes = self.bytes_with(&collection, &op);
         let crowded = !known && self.groups.len() == MAX_GROUPS;
         if bytes > MAX_PAYLOAD || self.ops == MAX_OPS || crowded {
             return Err(DraftError::Full);
         }
-        (self.bytes, self.ops) = (bytes, self.ops + 1);
-        self.groups.entry(collection).or_default().push(op);
+        self.push(collection, op);
         Ok(self)
+    }
+
+    fn bytes_with(&self, collection: &Collection, op: &[u8]) -> usize {
+        let group = if self.groups.contains_key(collection) { 0 } else { GROUP_OVERHEAD };
+        self.bytes.saturating_add(op.len()).saturating_add(4 + group)
+    }
+
+    fn push(&mut self, collection: Collection, op: Vec<u8>) {
+        self.bytes = self.bytes_with(&collection, &op);
+        self.ops += 1;
+        self.groups.entry(collection).or_default().push(op);
     }
 
     /// Cites an entry of another feed, written at `time`. Fails without effect if the frontier is
@@ -109,6 +131,38 @@ impl Draft {
         self
     }
 
+    /// Whether the draft has operations that a private space encrypts.
+    pub(crate) fn has_plaintext(&self) -> bool {
+        !self.groups.keys().all(is_unencrypted)
+    }
+
+    /// Returns the drafts that carry this one in a private space, in order. There are several if
+    /// the ciphertext doesn't fit in an entry, or if some operations stay unencrypted. A draft with
+    /// one operation that is too large for a ciphertext fails when it is signed.
+    pub fn seal(self, key: &ContentKey) -> Vec<Self> {
+        let Self { groups, frontier, cited, access, .. } = self;
+        let (clear, secret): (Vec<_>, Vec<_>) =
+            groups.into_iter().partition(|(collection, _)| is_unencrypted(collection));
+        let empty = || Self { key: Some(Box::new(key.clone())), ..Self::with_room_to_seal() };
+        let mut drafts = Vec::new();
+        let mut last = Self { frontier, cited, access, ..empty() };
+        for (collection, ops) in secret {
+            for op in ops {
+                if last.ops > 0 && last.bytes_with(&collection, &op) > MAX_PAYLOAD {
+                    drafts.push(mem::replace(&mut last, empty()));
+                }
+                last.push(collection, op);
+            }
+        }
+        drafts.push(last);
+        for (collection, ops) in clear {
+            let mut draft = Self::new();
+            ops.into_iter().for_each(|op| draft.push(collection, op));
+            drafts.push(draft);
+        }
+        drafts
+    }
+
     /// Creates the entry at `place`, with a timestamp chosen as described in
     /// [`time`](crate::proto::time). Hashes the payload and signs the header, which takes about 30
     /// µs.
@@ -117,7 +171,14 @@ impl Draft {
             return Err(DraftError::Key);
         }
         let time = Hybrid::next(wall, place.last, self.cited).ok_or(DraftError::Time)?;
-        let payload = Payload::decode(encode(&self.groups, self.bytes))?;
+        let mut payload = Payload::decode(encode(&self.groups, self.bytes))?;
+        let mut opened = None;
+        if let Some(key) = self.key {
+            let op = key.encrypt(&place.space, &place.feed, place.number, payload.as_bytes());
+            let sealed = Payload::decode(encode(&[(SEALED, vec![op])].into(), self.bytes))?;
+            opened =
+                Some(Box::new(Opened { key: *key, payload: mem::replace(&mut payload, sealed) }));
+        }
         let body = Body {
             space: place.space,
             feed: place.feed,
@@ -129,7 +190,7 @@ impl Draft {
             authority: (place.number == 1).then_some(place.authority),
             access: self.access,
         };
-        Ok(Entry { header: Header::sign(body, key)?, payload })
+        Ok(Entry { header: Header::sign(body, key)?, payload, opened })
     }
 }
 

@@ -198,6 +198,12 @@ impl Header {
         Ok(())
     }
 
+    /// Whether the space has this kind of access operation.
+    pub(crate) const fn fits_mode(&self, genesis: &Genesis) -> bool {
+        genesis.is_private()
+            || !matches!(self.access(), Some(AccessOp::Admit { .. } | AccessOp::Bar { .. }))
+    }
+
     /// Checks that this header is allowed in the space, in a feed written under `authority`. The
     /// authority's validity and role are checked by
     /// [`Access::admit`](crate::proto::access::Access::admit), which also rejects discards by
@@ -205,6 +211,9 @@ impl Header {
     pub fn fits(&self, genesis: &Genesis, authority: Authority) -> Result<(), SpaceRuleError> {
         if self.space() != genesis.space_id() {
             return Err(SpaceRuleError::OtherSpace);
+        }
+        if !self.fits_mode(genesis) {
+            return Err(SpaceRuleError::NotPrivate);
         }
         let owners = authority == Authority::Genesis && genesis.is_owner(&self.author());
         let bare = self.content().is_empty() && self.frontier().is_empty();
@@ -314,4 +323,7 @@ pub enum SpaceRuleError {
     /// An author other than an owner discards payloads.
     #[error("only an owner key's feed is allowed to discard payloads")]
     Discard,
+    /// A space that isn't private admits a keeper, or a person's device.
+    #[error("only a private space has keepers and people: grant the node a role instead")]
+    NotPrivate,
 }

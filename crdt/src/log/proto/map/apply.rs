@@ -1,7 +1,7 @@
 //! Applying entries to rows. See the [module](super) for the semantics.
 
 use crate::log::proto::{
-    entry::{Collection, Entry},
+    entry::{Collection, Entry, MAX_PAYLOAD},
     id::{Dot, EntryId, Position},
     rows::{Rows, scan_prefix},
 };
@@ -14,6 +14,9 @@ use super::{
 
 /// The number of rows deleted per batch, which bounds the memory of a rebuild.
 const CHUNK: usize = 256;
+
+/// Where a decrypted payload starts among the stored bytes of its entry: past any signed payload.
+pub(crate) const PLAINTEXT_OFFSET: usize = MAX_PAYLOAD;
 
 /// An operation and its location in an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,12 +43,13 @@ pub struct Batch<'a> {
 impl<'a> Batch<'a> {
     /// Creates the batch for an entry at the given position.
     pub fn of(entry: &'a Entry, position: Position) -> Self {
-        let all = entry.payload().ops().zip(entry.payload().offsets());
+        let start = if entry.opened().is_some() { PLAINTEXT_OFFSET } else { 0 };
+        let all = entry.plain().ops().zip(entry.plain().offsets());
         let ops = (0..).zip(all).map(|(index, ((collection, bytes), at))| Placed {
             index,
             collection: *collection,
             bytes,
-            at,
+            at: start + at,
         });
         let ops = ops.filter(|op| rows::is_stored(op.collection.kind())).collect();
         Self { entry: entry.header().id(), position, ops }

@@ -1,9 +1,9 @@
 //! Reading the live elements of keys, and resolving concurrent values.
 
 use crate::log::proto::{
-    entry::Collection,
+    entry::{Collection, Kind},
     id::Position,
-    rows::{Base, prefix_end},
+    rows::{Base, prefix_end, scan_prefix},
 };
 
 use super::{
@@ -208,5 +208,18 @@ pub fn scan<'a, R: Base>(
         let (row, value) = row?;
         let (_, key) = rows::read_key(&row);
         Ok((key.to_vec(), Alive::of(&collection, key, &value, rows)?))
+    })
+}
+
+/// Like [`scan`], for all keys of all collections.
+pub fn scan_all<R: Base>(
+    rows: &R,
+) -> impl Iterator<Item = Result<(Collection, Vec<u8>, Alive), R::Error>> {
+    scan_prefix(rows, &rows::keys()).map(move |row| {
+        let (row, value) = row?;
+        let ((id, kind), key) = rows::read_key(&row);
+        let kind = Kind::from_byte(kind).expect("rows written by this store are well-formed");
+        let collection = Collection::from_parts(id, kind);
+        Ok((collection, key.to_vec(), Alive::of(&collection, key, &value, rows)?))
     })
 }

@@ -17,7 +17,7 @@ fn of(mode: Mode) -> Genesis {
 
 #[test]
 fn decoding_accepts_its_own_bytes_only() {
-    for mode in [Mode::Granted, Mode::Readable, Mode::Open, GROUP] {
+    for mode in [Mode::Granted, Mode::Private, Mode::Readable, Mode::Open, GROUP] {
         let genesis = of(mode);
         let bytes = genesis.encode();
         assert_eq!(Genesis::decode(&bytes), Ok(genesis));
@@ -31,7 +31,7 @@ fn decoding_accepts_its_own_bytes_only() {
         newer[0] = 2;
         assert_eq!(Genesis::decode(&newer), Err(GenesisError::Version { version: 2 }));
         let mut other = bytes;
-        other[1] = 4;
+        other[1] = 5;
         assert!(Genesis::decode(&other).is_err());
     }
 }

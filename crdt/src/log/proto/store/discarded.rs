@@ -165,7 +165,7 @@ impl<R: Rows> EntryStore<R> {
         let Some(entry) = entry.filter(|entry| !entry.payload().as_bytes().is_empty()) else {
             return Ok(0);
         };
-        let visited = entry.payload().groups().iter().map(Group::len).sum();
+        let visited = entry.plain().groups().iter().map(Group::len).sum();
         let is_gone = |feed: &FeedId, number| self.is_discarded(feed, number);
         let judged = dropping.keys.liveness(self, &entry, at, is_gone)?;
         if !dropping.is_second_pass {
@@ -269,7 +269,8 @@ impl<R: Rows> EntryStore<R> {
             self.rows.delete(&restated::origin_row(position))?;
         }
         documents::of(entry).try_for_each(|document| self.make_stale(document))?;
-        pages::delete(&mut self.rows, position, entry.payload().as_bytes().len())
+        self.drop_private(local, entry, position)?;
+        pages::delete(&mut self.rows, position, 0, entry.payload().as_bytes().len())
     }
 
     /// Returns a retained entry whose payload was discarded.

@@ -211,6 +211,6 @@ impl<R: Rows> EntryStore<R> {
 
 /// The documents that an entry changes.
 pub(super) fn of(entry: &Entry) -> impl Iterator<Item = &Collection> {
-    let groups = entry.payload().groups().iter().map(|group| group.collection());
+    let groups = entry.plain().groups().iter().map(|group| group.collection());
     groups.filter(|collection| collection.kind() == Kind::Document)
 }

@@ -112,7 +112,7 @@ pub(super) fn read_header(value: &[u8]) -> (Position, &[u8]) {
 
 /// The key of a payload page.
 pub(super) fn page(position: Position, page: usize) -> Vec<u8> {
-    let page = u16::try_from(page).expect("a payload has at most 256 pages");
+    let page = u16::try_from(page).expect("an entry has at most 512 pages");
     let mut writer = Writer::with_capacity(1 + 8 + 2);
     writer.u8(PAYLOADS).u64(position.as_number()).u16(page);
     writer.finish()

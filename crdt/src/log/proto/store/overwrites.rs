@@ -77,7 +77,7 @@ pub(crate) struct Overwrites {
 /// Returns an entry's operations on maps, sets, counters and registers, with their dots.
 pub(super) fn ops(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
     let id = entry.header().id();
-    (0..).zip(entry.payload().ops()).filter_map(move |(index, (collection, bytes))| {
+    (0..).zip(entry.plain().ops()).filter_map(move |(index, (collection, bytes))| {
         let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;
         Some((id.dot(index), collection, op))
     })

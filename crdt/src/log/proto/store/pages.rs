@@ -11,15 +11,25 @@ use crate::log::proto::{
 /// Page size in bytes, equal to the engine's read size.
 const PAGE: usize = 4096;
 
-/// Stores the payload of the entry at a position.
-pub(super) fn put<R: Rows>(rows: &mut R, at: Position, payload: &[u8]) -> Result<(), R::Error> {
-    let mut pages = payload.chunks(PAGE).enumerate();
+/// Stores a payload of the entry at a position, from an offset at which a page starts.
+pub(super) fn put<R: Rows>(
+    rows: &mut R,
+    at: Position,
+    offset: usize,
+    payload: &[u8],
+) -> Result<(), R::Error> {
+    let mut pages = (offset / PAGE..).zip(payload.chunks(PAGE));
     pages.try_for_each(|(page, bytes)| rows.put(layout::page(at, page), bytes.to_vec()))
 }
 
 /// Deletes a payload of `len` bytes.
-pub(super) fn delete<R: Rows>(rows: &mut R, at: Position, len: usize) -> Result<(), R::Error> {
-    let mut pages = 0..len.div_ceil(PAGE);
+pub(super) fn delete<R: Rows>(
+    rows: &mut R,
+    at: Position,
+    offset: usize,
+    len: usize,
+) -> Result<(), R::Error> {
+    let mut pages = offset / PAGE..(offset + len).div_ceil(PAGE);
     pages.try_for_each(|page| rows.delete(&layout::page(at, page)))
 }
 

@@ -9,7 +9,7 @@
 use super::{EntryStore, layout};
 use crate::log::proto::{
     compact::Origin,
-    entry::{Collection, Draft, Entry, Kind},
+    entry::{Collection, Draft, Entry, KEPT_FILES, Kind},
     id::{Dot, EntryId, FeedId, Position},
     map::{self, Change, Element, Op},
     rows::Rows,
@@ -39,18 +39,18 @@ fn can_restate(kind: Kind, element: &Element, all: &[Element], own: &FeedId) -> 
 /// Returns an entry's operations on maps, sets, counters and registers, with their dots.
 fn applied(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
     let id = entry.header().id();
-    (0..).zip(entry.payload().ops()).filter_map(move |(index, (collection, bytes))| {
+    (0..).zip(entry.plain().ops()).filter_map(move |(index, (collection, bytes))| {
         let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;
         Some((id.dot(index), collection, op))
     })
 }
 
 impl<R: Rows> EntryStore<R> {
-    /// Notes the origin of the entry that was stored last. All entries are then checked anew, even
-    /// if this node is its author: a restored node may have forgotten writing it.
-    pub(super) fn note_origin(&mut self, entry: &Entry) -> Result<(), R::Error> {
+    /// Notes the origin of the entry at a position. All entries are then checked anew, even if
+    /// this node is its author: a restored node may have forgotten writing it.
+    pub(super) fn note_origin(&mut self, entry: &Entry, at: Position) -> Result<(), R::Error> {
         let Some(origin) = Origin::of(entry) else { return Ok(()) };
-        self.rows.put(origin_row(self.last), origin.encode())?;
+        self.rows.put(origin_row(at), origin.encode())?;
         self.check_after(Position::ZERO)
     }
 
@@ -95,7 +95,7 @@ impl<R: Rows> EntryStore<R> {
         for (dot, collection, op) in applied(&entry) {
             let all = map::get(collection, op.key(), &self.rows, &self.catalog)?;
             let Some(element) = all.iter().find(|element| element.dot() == dot) else { continue };
-            if *collection == attachments
+            if [attachments, *KEPT_FILES].contains(collection)
                 || self.stale.contains(collection)
                 || !can_restate(collection.kind(), element, &all, own)
             {
@@ -106,7 +106,7 @@ impl<R: Rows> EntryStore<R> {
             let op = op.expect("the key and value were decoded").encode();
             if drafts.last_mut().is_none_or(|last| last.op(*collection, op.clone()).is_err()) {
                 // The collections ascend, so the origin stays the first operation.
-                let mut draft = Draft::new();
+                let mut draft = Draft::with_room_to_seal();
                 for op in [origin.encode(), op] {
                     draft.op(*collection, op).expect("an origin and any value fit in an entry");
                 }

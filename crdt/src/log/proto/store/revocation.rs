@@ -274,7 +274,7 @@ impl<R: Rows> EntryStore<R> {
     /// A staged entry.
     pub fn staged(&self, id: &EntryId) -> Result<Option<Entry>, R::Error> {
         let Some(value) = self.rows.get(&layout::staged(id))? else { return Ok(None) };
-        Ok(Some(unpack(&value)))
+        self.opened(unpack(&value)).map(Some)
     }
 
     /// Returns how much of the chain that ends at a pinned entry is staged. Reads the staged

@@ -50,7 +50,7 @@ impl<R: Rows> EntryStore<R> {
         let mut found = Vec::new();
         for row in scan_prefix(&self.rows, &[layout::SHELVED]) {
             let (row, value) = row?;
-            if documents::of(&unpack(&value)).any(|changed| changed == document) {
+            if documents::of(&self.opened(unpack(&value))?).any(|changed| changed == document) {
                 found.push(row);
             }
         }

@@ -118,7 +118,7 @@ impl<B: Base> Replica<B> {
         self.store.known(feed).is_some_and(|known| status(known.authority()) == FeedStatus::Open)
     }
 
-    fn may_write(&self) -> bool {
+    pub(super) fn may_write(&self) -> bool {
         self.expulsion.is_none()
             && self.access.role_of(&self.own.key.public()) >= Some(Role::Writer)
     }
@@ -177,7 +177,9 @@ impl<B: Base> Replica<B> {
             return;
         }
         let Ok(payload) = Payload::decode(payload.to_vec()) else { return };
-        if let Some(entry) = copy::verify(&self.space, header, payload) {
+        if let Some(entry) = copy::verify(&self.space, header, payload)
+            && let Ok(entry) = self.store.opened(entry)
+        {
             self.store.offer_spare(entry);
             self.carrying.offers_expire = Some(now + OFFER_LIFETIME);
         }

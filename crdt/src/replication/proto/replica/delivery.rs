@@ -124,7 +124,8 @@ impl<B: Base> Replica<B> {
 
     /// Returns this node's key, and its owner's key.
     pub(super) fn own_keys(&self) -> [Option<PublicKey>; 2] {
-        [Some(self.own.key.public()), self.owner.as_ref().map(|owner| owner.key.public())]
+        let owner = self.owner.as_ref().map(|owner| owner.key.public());
+        [Some(self.own.key.public()), owner.or(self.borrowed.map(|(last, _)| last.feed.author))]
     }
 
     pub(super) fn signs_for(&self, feed: &FeedId) -> bool {

@@ -22,7 +22,7 @@ use crate::{
         entry::{AccessOp, Authority, Checked, Header},
         id::{EntryId, FeedId},
         rows::{Base, Rows as _},
-        space::{Mode, Role},
+        space::Role,
     },
     replication::proto::sync::{MAX_PROOF, Notice, Row},
 };
@@ -138,7 +138,7 @@ impl<B: Base> Replica<B> {
 
     /// Accepts and stores a peer's proof, if it holds.
     pub(super) fn on_proof(&mut self, proof: Vec<ByteVec>) -> Result<(), IngestError<B::Error>> {
-        let can_lose = self.genesis.mode() == Mode::Granted && self.role().is_some();
+        let can_lose = self.genesis.mode().restricts_reading() && self.role().is_some();
         if proof.is_empty() || !can_lose || self.owns() {
             return Ok(());
         }

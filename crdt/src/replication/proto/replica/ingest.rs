@@ -64,7 +64,7 @@ impl<B: Base> Replica<B> {
         }
         self.check_parent(&header)?;
         let Some(credentials) = self.check_citations(&header)? else { return Ok(Intake::Rejected) };
-        if self.is_payload_missing(&header, &payload) {
+        if self.is_payload_missing(&header, &payload) || self.exceeds_quota(&header) {
             return Ok(Intake::Rejected);
         }
         let header = header.verify().map_err(|_| Fault::Forged)?;
@@ -99,7 +99,12 @@ impl<B: Base> Replica<B> {
         let payload = Payload::decode(payload).map_err(|_| Fault::Payload)?;
         let entry = Entry::new(header, payload).map_err(|_| Fault::Payload)?;
         change::op::check(&self.space, &entry).map_err(|_| Fault::Payload)?;
-        Ok(entry)
+        if self.has_allowed_form(&entry) { Ok(entry) } else { Err(Fault::Payload) }
+    }
+
+    /// A private space neither takes nor sends a plaintext.
+    pub(super) fn has_allowed_form(&self, entry: &Entry) -> bool {
+        !self.genesis.is_private() || entry.is_fit_for_private_space()
     }
 
     /// Returns the authority under which a header is written, or `None` if the access operations

@@ -37,6 +37,8 @@ pub enum Limit {
     Actors(Collection),
     /// The actor slots of the local feed in a document, without those that lanes may take.
     Slots(Collection),
+    /// The bytes of entries that this node holds as a keeper.
+    KeeperQuota,
 }
 
 /// How much of a limit is used. It displays as a warning that says what to do.
@@ -89,6 +91,11 @@ impl fmt::Display for Usage {
                 "the member with the key {member} was removed {used} times; above {max}, it can't \
                  be granted a role again: give that node a new key"
             ),
+            Limit::KeeperQuota => write!(
+                f,
+                "this keeper holds {used} bytes of entries; at {max}, it refuses more: raise \
+                 keeper.space_quota, or have the owner compact the space"
+            ),
             Limit::Weight(_) => write!(f, " has a weight of {used}; at {max}, {COPY}"),
             Limit::Actors(_) => write!(f, " has {used} actors; above {max}, {COPY}"),
             Limit::Slots(_) => write!(
@@ -121,7 +128,10 @@ impl<B: Base> Replica<B> {
         let of_members = self.access.readmitted();
         let of_members = of_members.map(|(member, used)| (Limit::Removals(member), used, MAX_OVER));
         let of_members = of_members.filter_map(near).take(MAX_MEMBERS_WARNED);
-        of_space.into_iter().filter_map(near).chain(of_members).map(Warning::NearLimit).collect()
+        let kept =
+            self.quota().and_then(|max| Usage::near(Limit::KeeperQuota, self.store.size(), max));
+        let all = of_space.into_iter().filter_map(near).chain(of_members).chain(kept);
+        all.map(Warning::NearLimit).collect()
     }
 }
 

@@ -8,16 +8,16 @@ use aether_core::{PublicKey, SecretKey, Time};
 use super::{
     Replica,
     ingest::IngestError,
-    types::{Change, Fault, WriteError},
+    types::{Fault, WriteError},
 };
 use crate::log::proto::{
-    access::{ChangeError, FeedAdmission, FeedStatus, Refusal},
+    access::{FeedAdmission, FeedStatus, Refusal},
     entry::{AccessOp, Authority, Checked, Draft, Entry, FeedPin, Header},
     feed::{Placed, Shape},
     frontier,
     id::{EntryId, FeedId},
     rows::Base,
-    space::{Mode, Role},
+    space::Role,
     time::Hybrid,
 };
 
@@ -93,8 +93,9 @@ impl<B: Base> Replica<B> {
         }
         if is_changed {
             self.admit_peers();
+            self.sealing.on_access_changed();
         }
-        Ok(())
+        self.store.activate_keys(&self.access, is_changed && self.genesis.is_private())
     }
 
     /// Recomputes which pinned chains of a member's feeds are still missing, and drops the staged
@@ -276,7 +277,8 @@ impl<B: Base> Replica<B> {
 
     /// Caches the credential of an unknown feed. It is verified when an entry needs it.
     pub(super) fn cache_credential(&mut self, header: Header) {
-        if header.number() > 1 || self.store.known(&header.feed()).is_some() {
+        let is_known = self.store.known(&header.feed()).is_some();
+        if header.number() > 1 || is_known || !header.fits_mode(&self.genesis) {
             return;
         }
         if self.credentials.len() >= MAX_CREDENTIALS {
@@ -287,7 +289,7 @@ impl<B: Base> Replica<B> {
 
     /// Whether a peer may read the space.
     pub(super) fn may_read(&self, peer: &PublicKey) -> bool {
-        self.genesis.mode() != Mode::Granted || self.access.role_of(peer).is_some()
+        !self.genesis.mode().restricts_reading() || self.access.role_of(peer).is_some()
     }
 
     /// Updates the read access of all sessions.
@@ -334,56 +336,6 @@ impl<B: Base> Replica<B> {
         self.access.authority_for(own).ok_or(WriteError::NotGranted)
     }
 
-    /// Changes a member's access, with an owner's key if this node has one, or else its own.
-    pub(super) fn change(
-        &mut self,
-        now: Time,
-        token: u64,
-        member: PublicKey,
-        change: Change,
-    ) -> Result<(), B::Error> {
-        if self.is_busy() {
-            self.refuse(token, WriteError::Busy);
-            return Ok(());
-        }
-        if change == Change::Remove && self.owns() && member == self.own.key.public() {
-            // Refuse self-removal: without a role this node would receive nothing, and only this
-            // node could grant the role again.
-            self.refuse(token, ChangeError::Owner.into());
-            return Ok(());
-        }
-        let (feed, authority) = match self.access_feed(now) {
-            Ok(found) => found,
-            Err(why) => {
-                self.refuse(token, why);
-                return Ok(());
-            }
-        };
-        let repeating = self.access_for_repeating(now, member, change)?;
-        let access = repeating.as_ref().unwrap_or(&self.access);
-        let operations = match change {
-            Change::Grant(role) => {
-                access.grant(feed, authority, member, role).map(|operation| vec![operation])
-            }
-            Change::Remove => {
-                let tips = self.tips_of(&member);
-                access.removal(feed, authority, member, tips)
-            }
-        };
-        let operations = match operations {
-            Ok(operations) => operations,
-            Err(why) => {
-                self.refuse(token, why.into());
-                return Ok(());
-            }
-        };
-        if repeating.is_some() && self.owns() && member == self.own.key.public() {
-            // The local feed cites the postdated grant.
-            self.retire_own();
-        }
-        self.sign_all(now, token, feed, operations)
-    }
-
     pub(super) fn sign_all(
         &mut self,
         now: Time,
@@ -391,10 +343,8 @@ impl<B: Base> Replica<B> {
         feed: FeedId,
         operations: Vec<AccessOp>,
     ) -> Result<(), B::Error> {
-        match self.sign_access(now, feed, operations)? {
-            Ok(last) => self.batch.written.push((token, last)),
-            Err(why) => self.refuse(token, why),
-        }
+        let outcome = self.sign_access(now, feed, operations)?;
+        self.answer(token, outcome);
         Ok(())
     }
 

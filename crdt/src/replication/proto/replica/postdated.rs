@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use aether_core::{PublicKey, Time};
 
-use super::{Change, Replica};
+use super::Replica;
 use crate::log::proto::{
     access::Access,
     entry::AccessOp,
@@ -20,13 +20,13 @@ impl<B: Base> Replica<B> {
         &self,
         now: Time,
         member: PublicKey,
-        change: Change,
+        removes: bool,
     ) -> Result<Option<Access>, B::Error> {
         let mut access = None;
         for id in self.access.changes_of(member) {
             let Some(header) = self.store.header(&id)? else { continue };
             let is_removal = matches!(header.access(), Some(AccessOp::Remove { .. }));
-            if is_removal == (change == Change::Remove) && !header.time().is_due(self.wall(now)) {
+            if is_removal == removes && !header.time().is_due(self.wall(now)) {
                 access.get_or_insert_with(|| self.access.clone()).remove(&id);
             }
         }

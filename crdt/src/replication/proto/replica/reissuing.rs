@@ -53,7 +53,7 @@ impl<B: Base> Replica<B> {
             ops.into_iter().map(|op| (placed.collection, op))
         });
         self.write_aside(now, feed, wall, ops.collect())?;
-        let collections = entry.payload().groups().iter().map(|group| *group.collection());
+        let collections = entry.plain().groups().iter().map(|group| *group.collection());
         for document in collections.filter(|collection| collection.kind() == Kind::Document) {
             let copy = copy::ops(entry).into_iter().map(|op| (document, op));
             self.write_aside(now, feed, wall, copy.collect())?;
@@ -66,9 +66,14 @@ impl<B: Base> Replica<B> {
         Ok(match self.access.authority_for(feed) {
             None => false,
             Some(Authority::Genesis) => true,
-            Some(Authority::Grant(grant)) => self.store.header(&grant)?.is_some_and(|header| {
-                matches!(header.access(), Some(AccessOp::Grant { over, .. }) if over.is_empty())
-            }),
+            Some(Authority::Grant(grant)) => {
+                self.store.header(&grant)?.is_some_and(|header| match header.access() {
+                    Some(AccessOp::Grant { over, .. } | AccessOp::Admit { over, .. }) => {
+                        over.is_empty()
+                    }
+                    _ => false,
+                })
+            }
         })
     }
 
@@ -81,22 +86,22 @@ impl<B: Base> Replica<B> {
         wall: Wall,
         ops: Ops,
     ) -> Result<Option<EntryId>, B::Error> {
-        let has_room = self.store.known(&feed).is_some() || !self.is_full();
-        let Some(authority) = self.own_authority(feed).ok().filter(|_| has_room) else {
-            return Ok(None);
-        };
+        let Ok(authority) = self.authority_to_write(feed) else { return Ok(None) };
         let mut last = None;
         for draft in drafts(ops) {
-            let Some(place) = self.place(feed, authority)? else { break };
-            let Ok(entry) = draft.sign(&self.own.key, place, wall) else { break };
-            let fits = entry.header().fits(&self.genesis, authority).is_ok();
-            if !fits || self.admit_own(&entry, authority).is_err() {
-                break;
+            let Ok(sealed) = self.seal_draft(now, feed, draft)? else { break };
+            for draft in sealed {
+                let Some(place) = self.place(feed, authority)? else { return Ok(last) };
+                let Ok(entry) = draft.sign(&self.own.key, place, wall) else { return Ok(last) };
+                let fits = entry.header().fits(&self.genesis, authority).is_ok();
+                if !fits || self.admit_own(&entry, authority).is_err() {
+                    return Ok(last);
+                }
+                self.ingest(now, &entry, authority)?;
+                // Only the local feed is pushed, so announce this one.
+                self.batch.foreign = true;
+                last = Some(entry.header().id());
             }
-            self.ingest(now, &entry, authority)?;
-            // Only the local feed is pushed, so announce this one.
-            self.batch.foreign = true;
-            last = Some(entry.header().id());
         }
         Ok(last)
     }

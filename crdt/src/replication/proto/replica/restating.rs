@@ -5,7 +5,7 @@ use std::time::Duration;
 use aether_core::Time;
 
 use super::{Replica, discarding::BUDGET, ends_with};
-use crate::log::proto::{entry::Collection, id::EntryId, rows::Base};
+use crate::log::proto::{entry::Collection, id::EntryId, rows::Base, space::Role};
 
 /// The pause after an owner's node has failed to write a withdrawal.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -14,36 +14,24 @@ impl<B: Base> Replica<B> {
     /// Restates the values of these entries that are still live. It is answered like a write.
     #[cfg(any(feature = "net", test))]
     pub(crate) fn restate(&mut self, now: Time, token: u64, entries: &[EntryId]) {
-        if self.failed {
-            return self.refuse_failed(token);
-        }
-        let mut write = || -> Result<_, B::Error> {
+        self.transact(now, token, |replica| {
             let mut last = None;
             for id in entries {
-                let own = self.own_feed(now);
+                let own = replica.own_feed(now);
                 // Older releases refuse a late feed, so they would drop the values without a copy.
-                if self.own_authority(own).is_ok_and(|by| self.incarnations.is_late(own, by)) {
+                if replica.own_authority(own).is_ok_and(|by| replica.incarnations.is_late(own, by))
+                {
                     break;
                 }
-                for draft in self.store.restatement(id, &own)? {
-                    match self.draft(now, draft, &[id.feed])? {
+                for draft in replica.store.restatement(id, &own)? {
+                    match replica.draft(now, draft, &[id.feed])? {
                         Ok(written) => last = Some(written),
                         Err(why) => return Ok(Err(why)),
                     }
                 }
             }
             Ok(Ok(last))
-        };
-        match write() {
-            Ok(Ok(last)) => self.batch.written.push((token, last)),
-            Ok(Err(why)) => self.refuse(token, why),
-            Err(error) => {
-                self.outputs.push_back(super::Output::Unreadable { error: error.to_string() });
-                self.fail();
-                return self.refuse_failed(token);
-            }
-        }
-        self.seal();
+        });
     }
 
     /// Returns when [`withdraw_some`](Self::withdraw_some) has work.
@@ -55,17 +43,20 @@ impl<B: Base> Replica<B> {
     /// `false` if a removal can't be written, and has to be tried again.
     pub(super) fn withdraw_some(&mut self, now: Time) -> Result<bool, B::Error> {
         self.next_withdrawal = Time::ZERO;
+        // No node keeps the key that owns a person's space, so its admins stand in.
+        let checks_all =
+            self.owns() || (self.genesis.is_private() && self.role() == Some(Role::Admin));
         let mut visited = 0;
         while visited < BUDGET && self.store.has_entries_to_check() {
             visited += 1;
             let before = self.store.checked();
-            let Some(entry) = self.store.check_next(self.owns())? else { continue };
-            visited += entry.payload().ops().count();
+            let Some(entry) = self.store.check_next(checks_all)? else { continue };
+            visited += entry.plain().ops().count();
             let ops = self.store.withdrawals(&entry)?;
             let is_done =
                 ops.is_empty() || (self.expulsion.is_none() && self.withdraw(now, ops)?);
             // Any other node that can't write leaves this to the owner's.
-            if !is_done && self.owns() {
+            if !is_done && checks_all {
                 self.store.check_after(before)?;
                 self.next_withdrawal = now + RETRY_INTERVAL;
                 return Ok(false);

@@ -108,6 +108,10 @@ pub struct SyncPeer {
     pub has_rejected_early: bool,
     /// Whether entries that the peer had at the last comparison have yet to arrive.
     pub is_ahead: bool,
+    /// Number of comparisons that the session has completed.
+    pub comparisons: u64,
+    /// Whether the peer knows of no role of this node, and so hides what it has.
+    pub is_denied: bool,
 }
 
 impl Session {
@@ -179,6 +183,8 @@ impl<B: Base> Replica<B> {
     pub fn sync_peers(&self) -> impl Iterator<Item = SyncPeer> {
         self.sessions.iter().map(|(key, session)| SyncPeer {
             key: *key,
+            is_denied: session.progress.denials_received > 0,
+            comparisons: session.progress.comparisons,
             may_read: session.may_read,
             unacknowledged: session.sending.unacked.len(),
             awaits_reply: session.awaits_reply(),

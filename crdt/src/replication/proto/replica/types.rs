@@ -286,6 +286,15 @@ pub enum Warning {
         /// The author of entries that weren't kept.
         author: PublicKey,
     },
+    /// This node is a keeper, and so reads nothing.
+    Keeper,
+    /// This node lacks the keys of some entries, so reads miss what they hold.
+    Locked {
+        /// The number of those entries.
+        entries: u64,
+        /// The author of one of them.
+        author: PublicKey,
+    },
 }
 
 /// The outcome of offering records.

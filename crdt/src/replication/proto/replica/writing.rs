@@ -104,6 +104,36 @@ impl<B: Base> Replica<B> {
         Ok(())
     }
 
+    /// Runs a write that has no [`Input`](super::Input), and answers it like one.
+    pub(super) fn transact(
+        &mut self,
+        now: Time,
+        token: u64,
+        write: impl FnOnce(&mut Self) -> Result<Result<Option<EntryId>, WriteError>, B::Error>,
+    ) {
+        if self.failed {
+            return self.refuse_failed(token);
+        }
+        match write(self).and_then(|outcome| self.after_input(now).map(|()| outcome)) {
+            Ok(outcome) => {
+                self.answer(token, outcome);
+                self.seal();
+            }
+            Err(error) => {
+                self.outputs.push_back(Output::Unreadable { error: error.to_string() });
+                self.fail();
+                self.refuse_failed(token);
+            }
+        }
+    }
+
+    pub(super) fn answer(&mut self, token: u64, outcome: Result<Option<EntryId>, WriteError>) {
+        match outcome {
+            Ok(last) => self.batch.written.push((token, last)),
+            Err(why) => self.refuse(token, why),
+        }
+    }
+
     pub(super) fn refuse(&mut self, token: u64, why: WriteError) {
         self.outputs.push_back(Output::Refused { token, why });
     }
@@ -120,10 +150,7 @@ impl<B: Base> Replica<B> {
         cites: &[FeedId],
     ) -> Result<Result<EntryId, WriteError>, B::Error> {
         let own = self.own_feed(now);
-        if self.store.known(&own).is_none() && self.is_full() {
-            return Ok(Err(WriteError::Feeds));
-        }
-        let authority = match self.own_authority(own) {
+        let authority = match self.authority_to_write(own) {
             Ok(authority) => authority,
             Err(why) => return Ok(Err(why)),
         };
@@ -137,12 +164,28 @@ impl<B: Base> Replica<B> {
             }
         }
         let key = self.own.key.clone();
-        let signed = self.sign(now, &key, own, authority, draft)?;
-        if signed.is_ok() {
-            self.citations.cited(now, &chosen);
+        let mut last = None;
+        let drafts = match self.seal_draft(now, own, draft)? {
+            Ok(drafts) => drafts,
+            Err(error) => return Ok(Err(error.into())),
+        };
+        for draft in drafts {
+            match self.sign(now, &key, own, authority, draft)? {
+                Ok(id) => last = Some(id),
+                Err(why) => return Ok(Err(why)),
+            }
             self.own.has_written = true;
         }
-        Ok(signed)
+        self.citations.cited(now, &chosen);
+        Ok(Ok(last.expect("a draft makes at least one entry")))
+    }
+
+    /// Returns the authority of a feed of this node, if the space has room for the feed.
+    pub(super) fn authority_to_write(&self, feed: FeedId) -> Result<Authority, WriteError> {
+        if self.store.known(&feed).is_none() && self.is_full() {
+            return Err(WriteError::Feeds);
+        }
+        self.own_authority(feed)
     }
 
     /// Signs an access change with this node's owner key.
@@ -165,7 +208,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Signs the next entry of a feed and ingests it.
-    fn sign(
+    pub(super) fn sign(
         &mut self,
         now: Time,
         key: &SecretKey,
@@ -211,6 +254,9 @@ impl<B: Base> Replica<B> {
         // Peers would also take a feed in place of another, but that one has acknowledged writes.
         if self.incarnations.judge(entry.header().feed(), authority) != FeedAdmission::Kept {
             return Err(WriteError::Feeds);
+        }
+        if !self.has_allowed_form(entry) {
+            return Err(WriteError::Invalid);
         }
         change::op::check(&self.space, entry).map_err(|_| WriteError::Invalid)
     }

@@ -72,6 +72,8 @@ pub enum Reason {
     Fork = 3,
     /// The entry depends on one that the peer lacks.
     Dependency = 4,
+    /// The peer is a keeper whose quota for the space is used up.
+    Quota = 5,
 }
 
 impl Reason {
@@ -81,6 +83,7 @@ impl Reason {
             2 => Self::Limit,
             3 => Self::Fork,
             4 => Self::Dependency,
+            5 => Self::Quota,
             _ => Self::Unknown,
         }
     }

@@ -6,8 +6,14 @@ use super::{super::capacity::RESERVE, *};
 fn filled(scene: &Scene, ops: usize, named: usize) -> Access {
     let mut access = scene.access();
     access.references = MAX_NAMED - named;
-    let op =
-        Op { authority: Authority::Genesis, parent: None, change: from(9, &[]), counts: false };
+    let op = Op {
+        is_keeper: false,
+        person: None,
+        authority: Authority::Genesis,
+        parent: None,
+        change: from(9, &[]),
+        counts: false,
+    };
     let other = feed(200, 1);
     access.ops = (0..MAX_OPERATIONS - ops)
         .map(|number| {

@@ -11,7 +11,7 @@ use aether_core::Time;
 use crate::{
     log::proto::{
         change::{copy, outline::changes_in},
-        entry::{Collection, Kind},
+        entry::{Collection, Entry, Kind},
         rows::Base,
         store::{Source, visit_entries},
     },
@@ -25,11 +25,8 @@ impl<B: Base> Replica<B> {
             self.carrying.early_copied.clear();
             return Ok(());
         }
-        let written = self.batch.held.iter().find(|(id, _)| Some(id.feed) == self.own.feed);
-        let found = written.and_then(|(_, at)| self.store.order(at.before()).next());
-        let Some((_, local, tip)) = found.transpose()? else { return Ok(()) };
-        let Some(entry) = self.store.entry(local, tip)? else { return Ok(()) };
-        for collection in entry.payload().groups().iter().map(|group| *group.collection()) {
+        let Some(entry) = self.first_written()? else { return Ok(()) };
+        for collection in entry.plain().groups().iter().map(|group| *group.collection()) {
             if collection.kind() == Kind::Document
                 && self.carrying.early_copied.insert((entry.header().feed(), collection))
             {
@@ -37,6 +34,19 @@ impl<B: Base> Replica<B> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the first local entry of this input that has operations.
+    fn first_written(&self) -> Result<Option<Entry>, B::Error> {
+        for (_, at) in self.batch.held.iter().filter(|(id, _)| Some(id.feed) == self.own.feed) {
+            if let Some((_, local, tip)) = self.store.order(at.before()).next().transpose()?
+                && let Some(entry) = self.store.entry(local, tip)?
+                && !entry.plain().groups().is_empty()
+            {
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
     }
 
     fn copy_early(&mut self, now: Time, document: Collection) -> Result<(), B::Error> {

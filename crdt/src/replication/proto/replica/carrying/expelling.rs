@@ -47,7 +47,7 @@ impl<B: Base> Replica<B> {
         members.into_iter().try_for_each(|member| self.repeat_removal(now, member))
     }
 
-    /// Removes a member again if peers still give it a higher role. A reader stays one.
+    /// Removes a member again if peers still give it a higher role. A reader or keeper stays one.
     fn repeat_removal(&mut self, now: Time, member: PublicKey) -> Result<(), B::Error> {
         let mut theirs = self.access.clone();
         for id in self.access.changes_of(member) {
@@ -56,12 +56,14 @@ impl<B: Base> Replica<B> {
             }
         }
         let role = self.access.role_of(&member);
+        let best = self.access.grants(&member).max_by_key(|grant| grant.role);
+        let (given, person) = best.map_or((role, None), |grant| (grant.role, grant.person));
         if theirs.role_of(&member) > role
             && let Ok((feed, authority)) = self.access_feed(now)
             && let Ok(removal) = theirs.removal(feed, authority, member, self.tips_of(&member))
             && self.sign_access(now, feed, removal)?.is_ok()
-            && let Some(role) = role
-            && let Ok(grant) = self.access.grant(feed, authority, member, role)
+            && role.is_some()
+            && let Ok(grant) = self.access.admission(feed, authority, member, given, person)
         {
             // Only a limit can refuse this, and limits have their own warnings.
             self.sign_access(now, feed, vec![grant])?.ok();

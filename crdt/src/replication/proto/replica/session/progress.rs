@@ -37,13 +37,14 @@ pub(super) struct Progress {
     /// The protocol version in the peer's hello.
     pub(super) version: Option<u8>,
     pub(super) gaps: Gaps,
+    pub(super) comparisons: u64,
     /// The number up to which the peer has synced each feed that this node's keys signed.
     held: BTreeMap<FeedId, u64>,
     /// This node's own numbers for those feeds, when it last sent all its rows.
     advertised: BTreeMap<FeedId, u64>,
     /// The number of comparisons in a row in which this node denied the peer, and the reverse.
     denials_sent: u8,
-    denials_received: u8,
+    pub(super) denials_received: u8,
     /// Whether the peer has lost its role, and should be told once that is synced.
     pub(super) is_untold: bool,
 }
@@ -83,6 +84,7 @@ impl<B: Base> Replica<B> {
     /// with which syncing doesn't get through.
     pub fn problems(&self, now: Time) -> Vec<Warning> {
         let mut problems: Vec<Warning> = self.role_problem().into_iter().collect();
+        problems.extend(self.key_problem());
         problems.extend(self.warnings(now));
         let has_role = self.role().is_some();
         for (peer, session) in self.sessions.iter().filter(|(_, session)| session.may_read) {
@@ -163,6 +165,7 @@ impl<B: Base> Replica<B> {
             _ if self.access.standing(feed, authority) != FeedStatus::Open => Reason::Access,
             _ if !self.is_admitted(header, authority) => Reason::Limit,
             _ if self.store.known(&feed).is_none() && self.is_full() => Reason::Limit,
+            _ if self.exceeds_quota(header) => Reason::Quota,
             _ if self.store.evidence(&feed).is_some() => Reason::Fork,
             _ => Reason::Dependency,
         }
@@ -177,6 +180,7 @@ impl<B: Base> Replica<B> {
         let Some(session) = self.sessions.get_mut(&peer) else { return };
         if is_equal {
             session.progress.held = own;
+            session.progress.comparisons += 1;
             session.progress.gaps = Gaps::default();
             session.progress.denials_received = 0;
             if session.progress.is_current() {
@@ -227,6 +231,7 @@ impl<B: Base> Replica<B> {
         }
         let Some(Session { progress, .. }) = self.sessions.get_mut(&peer) else { return Ok(()) };
         progress.gaps.observe(now, &gaps);
+        progress.comparisons += 1;
         if differing {
             for (feed, number) in mem::take(&mut progress.advertised) {
                 progress.hold(feed, number);

@@ -164,7 +164,9 @@ impl<B: Base> Replica<B> {
         let is_pair = first.feed() == second.feed()
             && first.number() == second.number()
             && first.hash() < second.hash();
-        if !is_pair || first.space() != self.space || second.space() != self.space {
+        let fits =
+            |header: &Header| header.space() == self.space && header.fits_mode(&self.genesis);
+        if !is_pair || !fits(&first) || !fits(&second) {
             return Err(Fault::Malformed.into());
         }
         let tip = |header: &Header| Tip { number: header.number(), hash: header.hash() };

@@ -40,7 +40,9 @@ impl<B: Base> Replica<B> {
         while sending.walkers.is_empty()
             && let Some(hash) = spares.unsent.front()
         {
-            if let Some(spare) = self.store.spare(&self.space, hash)? {
+            if let Some(spare) = self.store.spare(&self.space, hash)?
+                && (!self.genesis.is_private() || spare.is_fit_for_private_space())
+            {
                 let header = spare.header().encode();
                 let payload = spare.payload().as_bytes().to_vec();
                 if !sending.has_capacity(header.len() + payload.len()) {

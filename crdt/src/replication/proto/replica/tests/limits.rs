@@ -96,6 +96,16 @@ fn check(limit: Limit) {
             assert_eq!(use_up(&mut node, limit, readmit), (12, MAX_OVER, refused));
             assert_eq!(near(&node), [], "the key is out of use");
         }
+        Limit::KeeperQuota => {
+            let mut node = member(Mode::Private, 1, true);
+            change(&mut node, 1, Access::Grant(Role::Admin));
+            node.replica.keep_for_others();
+            let size = node.replica.store.size();
+            for (quota, warnings) in [(2 * size, 0), (size + 1, 1)] {
+                node.replica.set_keeper_quota(quota);
+                assert_eq!(near(&node), vec![limit; warnings]);
+            }
+        }
         // Documents measure these, and refuse the edits.
         Limit::Weight(_) | Limit::Actors(_) | Limit::Slots(_) => {
             node.replica.report_usage(NOW, Usage::near(limit, 3, 4).unwrap());
@@ -109,7 +119,7 @@ fn each_limit_warns_long_before_it_refuses() {
     let of_space =
         [Limit::Feeds, Limit::OwnFeeds, Limit::AccessReferences, Limit::Removals(peer(3))];
     let of_document = [Limit::Weight(notes()), Limit::Actors(notes()), Limit::Slots(notes())];
-    of_space.into_iter().chain(of_document).for_each(check);
+    of_space.into_iter().chain(of_document).chain([Limit::KeeperQuota]).for_each(check);
 }
 
 #[test]

@@ -1,0 +1,139 @@
+//! The folder `people`, which exists once a node has a person or an invite. Everything here blocks.
+//!
+//! | name | content |
+//! |---|---|
+//! | `KEY.person` | a [`Profile`], and the ids of the spaces that were opened for it |
+//! | `invites` | for each: the hash of its secret (32), space (32), role (1), expiry (8), 0 if it is open, 1 if claimed or 2 if used, and by whom (32) |
+//!
+//! A file starts with its version, 1, and ends with BLAKE3, context `aether 2027-01 people file
+//! v1`, of what is in between. It is replaced atomically.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io, iter,
+    path::{Path, PathBuf},
+};
+
+use aether_core::{
+    Domain, Hash, PublicKey,
+    wire::{Reader, Writer},
+};
+use aether_store::files::{self, Readers};
+
+use super::proto::Profile;
+use crate::log::proto::{id::SpaceId, space::Role, time::Wall};
+
+const CHECK: Domain = Domain::new("aether 2027-01 people file v1");
+const INVITES: &str = "invites";
+
+/// A person whose device or keeper this node is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Known {
+    pub(super) profile: Profile,
+    /// Each space is opened once, so that one that is closed or deleted here stays so.
+    pub(super) joined: BTreeSet<SpaceId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct StoredInvite {
+    pub(super) space: SpaceId,
+    pub(super) role: Role,
+    pub(super) expires: Wall,
+    /// The node that has presented it. That is stored before the grant, and `is_used` after it.
+    pub(super) claimant: Option<PublicKey>,
+    pub(super) is_used: bool,
+}
+
+/// The invites, by the hashes of their secrets.
+pub(super) type Invites = BTreeMap<Hash, StoredInvite>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Folder(PathBuf);
+
+impl Folder {
+    pub(super) fn in_data(data: &Path) -> Self {
+        Self(data.join("people"))
+    }
+
+    /// Reads the people, and names the files that can't be read.
+    pub(super) fn people(&self) -> (Vec<Known>, Vec<PathBuf>) {
+        let mut people = Vec::new();
+        let mut damaged = Vec::new();
+        let paths = fs::read_dir(&self.0).into_iter().flatten().flatten().map(|file| file.path());
+        for path in paths.filter(|path| path.extension().is_some_and(|end| end == "person")) {
+            match read(&path).and_then(|bytes| decode_person(&bytes)) {
+                Some(known) => people.push(known),
+                None => damaged.push(path),
+            }
+        }
+        (people, damaged)
+    }
+
+    pub(super) fn path_of(&self, person: &PublicKey) -> PathBuf {
+        self.0.join(format!("{person}.person"))
+    }
+
+    pub(super) fn put_person(&self, known: &Known) -> io::Result<()> {
+        let mut bytes = known.profile.encode();
+        bytes.extend(known.joined.iter().flat_map(|space| space.as_hash().as_bytes()));
+        self.write(&self.path_of(&known.profile.card.person()), &bytes)
+    }
+
+    pub(super) fn delete_person(&self, person: &PublicKey) -> io::Result<()> {
+        fs::remove_file(self.path_of(person))?;
+        files::sync_dir(&self.0)
+    }
+
+    /// Reads the invites. If the file is damaged, none is valid.
+    pub(super) fn invites(&self) -> Invites {
+        let bytes = read(&self.0.join(INVITES)).unwrap_or_default();
+        let mut reader = Reader::new(&bytes);
+        iter::from_fn(|| read_invite(&mut reader)).collect()
+    }
+
+    pub(super) fn put_invites(&self, invites: &Invites) -> io::Result<()> {
+        let mut writer = Writer::default();
+        for (hash, invite) in invites {
+            writer.array(hash.as_bytes()).array(invite.space.as_hash().as_bytes());
+            writer.u8(invite.role.to_byte().expect("nobody is invited as an owner"));
+            writer.u64(invite.expires.as_millis());
+            writer.u8(u8::from(invite.claimant.is_some()) + u8::from(invite.is_used));
+            writer.array(&invite.claimant.map(|key| *key.as_bytes()).unwrap_or_default());
+        }
+        self.write(&self.0.join(INVITES), &writer.finish())
+    }
+
+    fn write(&self, path: &Path, body: &[u8]) -> io::Result<()> {
+        if !self.0.exists() {
+            files::create_private_dir(&self.0)?;
+            files::sync_dir(files::parent(&self.0))?;
+        }
+        files::replace(path, &[&[1], body, CHECK.hash(body).as_ref()].concat(), Readers::Owner)
+    }
+}
+
+fn read(path: &Path) -> Option<Vec<u8>> {
+    let bytes = fs::read(path).ok()?;
+    let (body, check) = bytes.strip_prefix(&[1])?.split_last_chunk()?;
+    (CHECK.hash(body).as_bytes() == check).then(|| body.to_vec())
+}
+
+fn read_space(reader: &mut Reader<'_>) -> Option<SpaceId> {
+    Some(SpaceId::from_hash(Hash::from_bytes(reader.array().ok()?)))
+}
+
+fn decode_person(bytes: &[u8]) -> Option<Known> {
+    let mut reader = Reader::new(bytes);
+    let profile = Profile::read(&mut reader)?;
+    Some(Known { profile, joined: iter::from_fn(|| read_space(&mut reader)).collect() })
+}
+
+fn read_invite(reader: &mut Reader<'_>) -> Option<(Hash, StoredInvite)> {
+    let hash = Hash::from_bytes(reader.array().ok()?);
+    let space = read_space(reader)?;
+    let role = Role::from_byte(reader.u8().ok()?)?;
+    let expires = Wall::from_millis(reader.u64().ok()?);
+    let state = reader.u8().ok()?;
+    let claimant = Some(PublicKey::from_bytes(reader.array().ok()?)).filter(|_| state > 0);
+    Some((hash, StoredInvite { space, role, expires, claimant, is_used: state > 1 }))
+}

@@ -1,0 +1,197 @@
+//! Invites: codes that grant a role to the first node that presents them.
+
+use std::{
+    path::Path,
+    time::{Duration, SystemTime},
+};
+
+use aether_core::{Hash, PublicKey};
+use aether_mesh::{
+    PeerId,
+    identity::{self, peer_id},
+};
+use tokio::time::timeout;
+
+use super::{
+    calls::PATIENCE,
+    code::{Code, Purpose, hash_secret},
+    error::{PeopleError, Result},
+    folder::{Folder, Invites, StoredInvite},
+    handle::People,
+    proto::{Card, NodeKind, Reply, Request, Secret},
+};
+use crate::{
+    log::proto::{id::SpaceId, space::Role, time::Wall},
+    replication::{OpenError, Space, Ticket, proto::replica::Amendment, wall},
+};
+
+/// Maximum number of a node's invites that haven't expired.
+const MAX_INVITES: usize = 4096;
+
+/// An invite that this node has made, and that is neither used nor expired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Invite {
+    /// The id by which it is revoked. It doesn't reveal the link.
+    pub id: String,
+    /// The space.
+    pub space: SpaceId,
+    /// The role that it grants.
+    pub role: Role,
+    /// When it expires, by this node's clock.
+    pub expires: SystemTime,
+}
+
+impl Invite {
+    /// The longest time for which an invite works.
+    pub const MAX_LIFETIME: Duration = Duration::from_secs(366 * 24 * 3600);
+
+    /// Lists the invites in a data folder, whose node need not be running. Blocks.
+    pub fn stored_in(data: &Path) -> Vec<Self> {
+        open_invites(&Folder::in_data(data).invites())
+    }
+
+    fn of(hash: &Hash, stored: &StoredInvite) -> Self {
+        let expires = SystemTime::UNIX_EPOCH + Duration::from_millis(stored.expires.as_millis());
+        Self { id: id_of(hash), space: stored.space, role: stored.role, expires }
+    }
+}
+
+fn id_of(hash: &Hash) -> String {
+    hash.to_string()[..12].to_owned()
+}
+
+fn open_invites(all: &Invites) -> Vec<Invite> {
+    let open = all.iter().filter(|(_, invite)| !invite.is_used && wall() < invite.expires);
+    let mut open: Vec<_> = open.map(|(hash, invite)| Invite::of(hash, invite)).collect();
+    open.sort_by_key(|invite| invite.expires);
+    open
+}
+
+impl Space {
+    /// Returns a link that grants a role to the first node that [joins](crate::Spaces::join) with
+    /// it, and the invite's description. In a private space the role goes to that node's person,
+    /// if it has one. The invite is durable, but only this node honours it, while it runs.
+    /// `lifetime` is cut to [`Invite::MAX_LIFETIME`].
+    ///
+    /// # Errors
+    /// This node may not grant the role by itself, or the disk fails.
+    pub async fn invite(&self, role: Role, lifetime: Duration) -> Result<(String, Invite)> {
+        let rank = self.standing().await?.role;
+        if rank < Some(Role::Admin) || rank <= Some(role) {
+            return Err(PeopleError::Role(role));
+        }
+        let (link, hash) = Code::issue(self.node(), Purpose::Invite, None).await?;
+        let millis = lifetime.min(Invite::MAX_LIFETIME).as_millis() as u64;
+        let expires = Wall::from_millis(wall().as_millis() + millis);
+        let invite =
+            StoredInvite { space: self.id(), role, expires, claimant: None, is_used: false };
+        let add = move |all: &mut Invites| {
+            if all.len() >= MAX_INVITES {
+                all.retain(|_, invite| !invite.is_used);
+            }
+            all.insert(hash, invite);
+            if all.len() > MAX_INVITES { Err(PeopleError::TooMany("open invites")) } else { Ok(()) }
+        };
+        self.node_people().update_invites(add).await?;
+        Ok((link, Invite::of(&hash, &invite)))
+    }
+
+    /// Returns this node's open invites to the space, by their expiry.
+    pub fn invites(&self) -> Vec<Invite> {
+        let mut all = open_invites(&self.node_people().state().invites);
+        all.retain(|invite| invite.space == self.id());
+        all
+    }
+
+    /// Durably revokes one of this node's open invites.
+    ///
+    /// # Errors
+    /// There is no such invite, or the disk fails.
+    pub async fn revoke_invite(&self, id: &str) -> Result<()> {
+        let id = id.trim().to_ascii_lowercase();
+        let space = self.id();
+        let revoke = move |all: &mut Invites| {
+            let before = all.len();
+            all.retain(|hash, invite| id_of(hash) != id || invite.space != space || invite.is_used);
+            if all.len() < before {
+                Ok(())
+            } else {
+                Err(PeopleError::NotFound(format!("open invite {id:?}")))
+            }
+        };
+        self.node_people().update_invites(revoke).await
+    }
+
+    /// Gives the grant of a redeemed invite some time to arrive, so that the caller can write.
+    pub(crate) async fn receive_grant(&self, inviter: Option<PeerId>) {
+        let inviter = inviter.as_ref().and_then(identity::public_key);
+        // A large space takes longer, and its standing says when the role is there.
+        let _ = timeout(PATIENCE / 2, self.catch_up(inviter.as_slice())).await;
+    }
+
+    async fn admit(&self, node: PublicKey, card: Option<Card>, role: Role) -> Result<()> {
+        let Some(mut card) = card.filter(|_| self.genesis().is_private()) else {
+            let amended = self.amend(move |_, replica| {
+                let access = replica.access();
+                let lacks = access.role_of(&node) < Some(role) || access.is_keeper(&node);
+                let grant = Amendment::Grant { member: node, role: Some(role), person: None };
+                lacks.then_some(grant).into_iter().collect()
+            });
+            return Ok(amended.await?);
+        };
+        self.cards(vec![card.person()]).await?.iter().for_each(|known| card.merge(known));
+        if card.kind_of(&node) != Some(NodeKind::Device) {
+            return Err(PeopleError::Removed);
+        }
+        let planned = card.clone();
+        self.amend(move |planner, _| planner.invite(&planned, role, node)).await?;
+        self.store_card(&card).await.map(drop)
+    }
+}
+
+impl People {
+    /// Redeems an invite, and returns the ticket of its space. Returns `None` for any other text.
+    pub(crate) async fn redeem(&self, text: &str) -> Result<Option<Ticket>> {
+        if Purpose::Invite.body_of(text).is_none() {
+            return Ok(None);
+        }
+        let code = Code::parse(&self.driver.node, Purpose::Invite, text)?;
+        let card = self.own().ok().map(|known| known.profile.card.clone());
+        match self.call_issuer(&code, &Request::Redeem(code.secret, card)).await? {
+            Reply::Ticket(ticket) => Ok(Some(Ticket::decode(&ticket).map_err(OpenError::from)?)),
+            _ => Err(PeopleError::Unreachable(peer_id(&code.issuer))),
+        }
+    }
+
+    /// Answers a node that redeems an invite. It may ask again for as long as it has a role.
+    pub(super) async fn admit_invited(
+        &self,
+        node: PublicKey,
+        secret: &Secret,
+        card: Option<Card>,
+    ) -> Result<String> {
+        let hash = hash_secret(secret);
+        let claim = move |all: &mut Invites| {
+            let invite = all.get_mut(&hash).ok_or(PeopleError::Expired)?;
+            if *invite.claimant.get_or_insert(node) == node {
+                Ok(*invite)
+            } else {
+                Err(PeopleError::Expired)
+            }
+        };
+        let invite = self.update_invites(claim).await?;
+        let space = self.open_spaces().await?.remove(&invite.space).ok_or(PeopleError::Expired)?;
+        if !invite.is_used {
+            space.admit(node, card, invite.role).await?;
+            let mark = move |all: &mut Invites| {
+                Ok(all.insert(hash, StoredInvite { is_used: true, ..invite }))
+            };
+            self.update_invites(mark).await?;
+        }
+        if space.role_of(&peer_id(&node)).await < Some(invite.role) {
+            return Err(PeopleError::Expired);
+        }
+        Ok(space.ticket().await?.to_string())
+    }
+}

@@ -1,0 +1,171 @@
+//! People who link, lose and recover devices.
+
+use super::*;
+
+async fn person(name: &str) -> (Device, Words) {
+    let device = Device::new().await;
+    let words = device.people.create(name, "laptop").await.unwrap();
+    (device, words)
+}
+
+async fn recover(words: &Words, from: &Device) -> (Device, Vec<Option<String>>) {
+    let device = Device::new().await;
+    let addresses = from.node.addresses().await.unwrap();
+    let reports = device.people.recover(words, "new", addresses).await.unwrap();
+    (device, reports.into_iter().map(|report| report.problem).collect())
+}
+
+#[tokio::test]
+async fn the_words_remove_the_first_device_and_then_outlive_all() {
+    let (laptop, words) = person("Ada").await;
+    let diary = laptop.create("diary").await;
+    write(&diary, "first").await;
+    diary.attachments().put("photo", "image/png", "pixels").await.unwrap();
+    let keeper = laptop.link(&words, NodeKind::Keeper, "server").await;
+    let phone = laptop.link(&words, NodeKind::Device, "phone").await;
+    let on_phone = phone.space("diary").await;
+    assert!(has(&on_phone, "first"));
+
+    // A thief can neither remove the phone nor compact, but expels the keeper and lets someone in.
+    assert!(diary.remove(&phone.id()).await.is_err() && diary.compact(|_| {}).await.is_err());
+    deliver(&diary, 2).await;
+    let accomplice =
+        aether_mesh::identity::peer_id(&aether_core::SecretKey::from_bytes([9; 32]).public());
+    diary.remove(&keeper.id()).await.unwrap();
+    diary.grant(&accomplice, Role::Reader).await.unwrap();
+    until_role(&on_phone, accomplice, Some(Role::Reader)).await;
+    // No member is left to sync with.
+    let refused = phone.people.remove(&words, &laptop.id(), false).await;
+    assert!(matches!(refused, Err(PeopleError::NotSynced(_))));
+    let reports = phone.people.remove(&words, &laptop.id(), true).await.unwrap();
+    assert_eq!(reports[0].admitted.iter().map(|one| one.peer).collect::<Vec<_>>(), [accomplice]);
+    write(&on_phone, "second").await;
+    deliver(&on_phone, 1).await;
+    until("the laptop is told", async || !laptop.people.warnings().is_empty()).await;
+    assert!(!has(&diary, "second"));
+    laptop.node.shutdown().await;
+    phone.node.shutdown().await;
+
+    let (new, problems) = recover(&words, &keeper).await;
+    assert_eq!(problems, [None]);
+    let diary = new.space("diary").await;
+    assert!(has(&diary, "first") && has(&diary, "second"));
+    assert_eq!(diary.attachments().read("photo").await.unwrap(), "pixels");
+    assert_eq!(new.people.me().unwrap().name, "Ada");
+    new.people.remove(&words, &phone.id(), false).await.unwrap();
+    assert_eq!(diary.role_of(&phone.id()).await, None);
+    write(&diary, "first").await;
+    assert!(diary.as_owner(&words).unwrap().compact(|_| {}).await.unwrap().entries > 0);
+    assert!(!keeper.has_marker_in_rows());
+}
+
+#[tokio::test]
+async fn a_friends_space_follows_the_person_through_a_recovery_and_an_expulsion() {
+    let (host, _) = person("Ada").await;
+    let space = host.create("trip").await;
+    write(&space, "plan").await;
+    let (laptop, words) = person("Bo").await;
+    read(&laptop.invited(&space, Role::Reader).await, "plan").await;
+    let keeper = laptop.link(&words, NodeKind::Keeper, "server").await;
+    until_role(&keeper.space("trip").await, keeper.id(), Some(Role::Reader)).await;
+    laptop.node.shutdown().await;
+
+    let (new, _) = recover(&words, &keeper).await;
+    read(&new.space("trip").await, "plan").await;
+    new.people.remove(&words, &laptop.id(), false).await.unwrap();
+    until_role(&space, laptop.id(), None).await;
+    let listed = space
+        .people()
+        .await
+        .unwrap()
+        .into_iter()
+        .map(|one| format!("{} {:?} {:?}", one.person.unwrap().name, one.name, one.role));
+    let expected = [
+        "Ada None Some(Owner)",
+        "Ada Some(\"laptop\") Some(Admin)",
+        "Bo None Some(Reader)",
+        "Bo Some(\"laptop\") None",
+        "Bo Some(\"new\") Some(Reader)",
+        "Bo Some(\"server\") None",
+    ];
+    assert_eq!(listed.collect::<Vec<_>>(), expected);
+
+    space.remove(&words.person()).await.unwrap();
+    assert_eq!([space.role_of(&new.id()).await, space.role_of(&keeper.id()).await], [None; 2]);
+    assert!(space.grant(&words.person(), Role::Reader).await.is_err());
+    write(&new.invited(&space, Role::Writer).await, "back").await;
+    read(&space, "back").await;
+    assert_eq!(space.role_of(&laptop.id()).await, None);
+}
+
+#[tokio::test]
+async fn a_code_links_one_node_of_its_kind_and_needs_the_right_words() {
+    let (laptop, words) = person("Ada").await;
+    let (stranger, other_words) = person("Bo").await;
+    let refused = laptop.people.link(&other_words, NodeKind::Device).await;
+    assert!(matches!(refused, Err(PeopleError::OtherWords(_))));
+    assert!(matches!(laptop.people.create("Eve", "x").await, Err(PeopleError::Taken(_))));
+    let code = laptop.people.link(&words, NodeKind::Device).await.unwrap();
+    let join = async |device: &Device, kind| device.people.join(&code, kind, "phone").await;
+    let phone = Device::new().await;
+    assert!(matches!(join(&stranger, NodeKind::Device).await, Err(PeopleError::Taken(_))));
+    assert!(matches!(join(&phone, NodeKind::Keeper).await, Err(PeopleError::OtherCode(_))));
+    join(&phone, NodeKind::Device).await.unwrap();
+    assert!(matches!(
+        join(&Device::new().await, NodeKind::Device).await,
+        Err(PeopleError::Refused(_))
+    ));
+    assert!(matches!(
+        phone.people.remove(&words, &phone.id(), true).await,
+        Err(PeopleError::Itself)
+    ));
+    let before = phone.people.me();
+    assert_eq!(Device::start(phone.stop().await, None).await.people.me(), before);
+}
+
+#[tokio::test]
+async fn a_keeper_takes_later_spaces_and_deletes_forgotten_ones() {
+    let (laptop, words) = person("Ada").await;
+    let keeper = laptop.link(&words, NodeKind::Keeper, "server").await;
+    let [goes, stays] = [laptop.create("goes").await, laptop.create("stays").await];
+    deliver(&goes, 1).await;
+    deliver(&stays, 1).await;
+    laptop.people.forget_space(&words, goes.id()).await.unwrap();
+    until("one is left", async || keeper.spaces.list().await.unwrap().len() == 1).await;
+    keeper.people.stop_keeping(&words.person()).await.unwrap();
+    assert!(keeper.spaces.list().await.unwrap().is_empty());
+    let phone = laptop.link(&words, NodeKind::Device, "phone").await;
+    until("the laptop warns", async || !laptop.people.warnings().is_empty()).await;
+
+    keeper.node.shutdown().await;
+    let refused = laptop.people.remove(&words, &phone.id(), false).await;
+    assert!(matches!(refused, Err(PeopleError::NotSynced(_))));
+    laptop.people.remove(&words, &phone.id(), true).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_admin_that_is_behind_expels_a_lost_device_only_after_it_has_caught_up() {
+    let host = Device::new().await;
+    let space = host.create("trip").await;
+    let (laptop, words) = person("Bo").await;
+    let keeper = laptop.link(&words, NodeKind::Keeper, "server").await;
+    let phone = laptop.link(&words, NodeKind::Device, "phone").await;
+    let on_laptop = laptop.invited(&space, Role::Writer).await;
+    deliver(&space, 3).await;
+    drop(space);
+    let [host, phone] = [host.stop().await, phone.stop().await];
+    write(&on_laptop, "last words").await;
+    deliver(&on_laptop, 1).await;
+    laptop.node.shutdown().await;
+    let keeper = keeper.stop().await;
+
+    let phone = Device::start(phone, None).await;
+    let reports = phone.people.remove(&words, &laptop.id(), false).await.unwrap();
+    assert!(reports[0].problem.as_ref().unwrap().contains("still reads"));
+    let host = Device::start(host, Some(&phone)).await;
+    let space = host.space("trip").await;
+    until("the host knows", async || !space.people_warnings().is_empty()).await;
+    let _keeper = Device::start(keeper, Some(&host)).await;
+    until_role(&space, laptop.id(), None).await;
+    read(&space, "last words").await;
+}
