@@ -30,7 +30,7 @@ use aether_node_mesh::{access, blobs, node, services, topics, traces};
 use aether_node_operations::{
     backup, diagnostics, maintenance, metrics, overview, testnet, upgrade,
 };
-use aether_node_spaces::{attachments, documents, pmaps, spaces};
+use aether_node_spaces::{attachments, documents, people, pmaps, spaces};
 use aether_node_stores::{RAFT_KINDS, jobs, kv, pipelines, queues};
 use aether_node_web::{apps, sites};
 use anyhow::Context as _;
@@ -48,6 +48,7 @@ pub(crate) const SECTIONS: &[Schema] = &[
     Schema::of::<settings::cluster::ClusterSettings>(),
     Schema::of::<aether_node_stores::raft::config::RaftSettings>(),
     Schema::of::<attachments::config::AttachmentsSettings>(),
+    Schema::of::<people::config::KeeperSettings>(),
     Schema::of::<groups::config::Groups>(),
     #[cfg(feature = "evm")]
     Schema::of::<evm::config::EvmSettings>(),
@@ -157,13 +158,19 @@ enum Command {
     Blob(blobs::cli::Blob),
     /// Create and join spaces: replicated, eventually consistent state that all members write to
     #[command(subcommand)]
-    Space(spaces::cli::Space),
+    Space(Box<spaces::cli::Space>),
     /// Read and write the maps of spaces
     #[command(subcommand)]
     Map(Box<spaces::cli::Map>),
     /// Add and read the files of spaces, which follow to their members
     #[command(subcommand)]
     Attachment(Box<attachments::cli::Attachment>),
+    /// Link your devices, remove a lost one, and recover your private spaces by your words
+    #[command(subcommand)]
+    Person(Box<people::cli::Person>),
+    /// Store people's private spaces on this node, which can't read them
+    #[command(subcommand)]
+    Keeper(Box<people::cli::Keeper>),
     /// Create, serve and use partitioned maps: each serving node stores a part of the map
     #[command(subcommand)]
     Pmap(Box<pmaps::cli::Pmap>),
@@ -297,9 +304,11 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
         Command::Topic(topic) => aether_node_mesh::commands::topic(common, topic),
         Command::Service(service) => aether_node_mesh::commands::service(common, service),
         Command::Blob(blob) => aether_node_mesh::commands::blob(common, blob),
-        Command::Space(space) => aether_node_spaces::commands::space(common, space),
+        Command::Space(space) => aether_node_spaces::commands::space(common, *space),
         Command::Map(map) => aether_node_spaces::commands::map(common, *map),
         Command::Attachment(args) => aether_node_spaces::commands::attachment(common, *args),
+        Command::Person(args) => aether_node_spaces::commands::person(common, *args),
+        Command::Keeper(args) => aether_node_spaces::commands::keeper(common, *args),
         Command::Pmap(pmap) => aether_node_spaces::commands::pmap(common, *pmap),
         Command::Group(group) => aether_node_chains::commands::group(common, *group),
         Command::Kv(kv) => aether_node_stores::commands::kv(common, *kv),

@@ -75,7 +75,7 @@ impl KeyFile {
         let mut file = Self { effort, salt, nonce, public: key.public(), sealed: [0; 48] };
         let (header, secret) = (file.header(), key.to_bytes());
         let payload = Payload { msg: &secret, aad: &header };
-        let sealed = file.cipher(password)?.encrypt(XNonce::from_slice(&nonce), payload);
+        let sealed = file.cipher(password)?.encrypt(&XNonce::from(nonce), payload);
         let sealed = sealed.map_err(|_| KeyFileError::Effort)?;
         file.sealed = sealed.try_into().expect("the ciphertext is a 32-byte key and a 16-byte tag");
         Ok(file)
@@ -98,7 +98,7 @@ impl KeyFile {
 
     fn decrypt(&self, password: &str) -> Result<SecretKey, KeyFileError> {
         let payload = Payload { msg: &self.sealed, aad: &self.header() };
-        let opened = self.cipher(password)?.decrypt(XNonce::from_slice(&self.nonce), payload);
+        let opened = self.cipher(password)?.decrypt(&XNonce::from(self.nonce), payload);
         let key = opened.map_err(|_| KeyFileError::Password)?;
         Ok(SecretKey::from_bytes(key.try_into().expect("the decrypted key has 32 bytes")))
     }

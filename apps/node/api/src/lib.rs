@@ -26,6 +26,7 @@ pub mod ledgers;
 pub mod metrics;
 pub mod node;
 pub mod overview;
+pub mod people;
 pub mod pipelines;
 pub mod pmaps;
 pub mod problem;

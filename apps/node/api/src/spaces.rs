@@ -1,6 +1,7 @@
 //! API types for spaces and their maps.
 
 mod client;
+mod sharing;
 mod standing;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-pub use self::standing::{SpaceEvent, SpaceProblem, SpaceStanding};
+pub use self::{
+    sharing::{
+        NewSpaceInvite, SpaceCopy, SpaceGrant, SpaceInvite, SpaceMode, SpaceParticipant,
+        SpacePeople, SpaceRequest,
+    },
+    standing::{SpaceEvent, SpaceProblem, SpaceStanding},
+};
 
 /// The node's spaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -63,8 +70,8 @@ pub struct SpaceStatus {
     pub peers: usize,
     /// Hash of all stored data, equal on two nodes if and only if they hold the same data.
     pub digest: String,
-    /// This node's role: `owner`, `admin`, `writer` or `reader`. Absent if it has none, in which
-    /// case peers send it nothing.
+    /// This node's role: `owner`, `admin`, `writer`, `reader` or `keeper`. Absent if it has none,
+    /// in which case peers send it nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub role: Option<String>,

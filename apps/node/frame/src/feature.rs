@@ -125,6 +125,16 @@ pub struct Stored {
     pub id: Option<String>,
 }
 
+/// A right that a data folder gives to somebody.
+#[derive(Clone, Debug, Serialize)]
+pub struct StoredAccess {
+    /// `token`, `guest`, `grant` or `invite`.
+    pub kind: &'static str,
+    pub what: String,
+    /// The command that takes it away.
+    pub revoke: String,
+}
+
 /// The opening of a crate's features. It is boxed, because the body of an `async fn` would be
 /// compiled in the crate that awaits it.
 pub type Opening<'a, T> = LocalBoxFuture<'a, anyhow::Result<T>>;

@@ -12,6 +12,7 @@
 //! | `settings` | the config file, variables and flags |
 //! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
 //! | `terminal` | common flags, input, output and exit codes of commands |
+//! | `encryption` | backups and exports in the `age` format |
 //! | `findings` | what features tell `aether doctor` |
 //! | `replication` | the health of whatever consensus replicates |
 //! | `founding` | founding and joining from settings |
@@ -20,6 +21,7 @@
 #![allow(missing_docs, missing_debug_implementations, reason = "only the program uses this crate")]
 #![allow(rustdoc::private_intra_doc_links, reason = "its readers see the private items")]
 
+pub mod encryption;
 pub mod feature;
 pub mod findings;
 pub mod founding;

@@ -4,7 +4,7 @@ pub mod admin;
 pub mod cli;
 pub(crate) mod commands;
 pub(crate) mod routes;
-pub(crate) mod tokens;
+pub mod tokens;
 
 use aether_node_frame::{
     feature::Feature,

@@ -5,7 +5,9 @@
 //! | format.rs | the archive, and its checks |
 //! | save.rs | what goes into it |
 //! | restore.rs | how it becomes a data folder |
+//! | access.rs | whom that lets in again |
 
+mod access;
 mod attachments;
 pub mod cli;
 pub mod commands;

@@ -12,6 +12,7 @@
 //! | `spaces` | replicated state that converges, and its maps |
 //! | `documents` | texts and presence in spaces |
 //! | `attachments` | files in spaces |
+//! | `people` | people, their devices and keepers |
 //! | `pmaps` | partitioned maps |
 //! | `commands` | the entry points of the commands |
 
@@ -23,6 +24,7 @@ pub mod commands;
 pub mod documents;
 #[cfg(test)]
 mod json_cases;
+pub mod people;
 pub mod pmaps;
 pub mod spaces;
 
@@ -38,6 +40,11 @@ pub fn open<'a>(start: &'a mut Startup<'_>) -> Opening<'a, Spaces> {
         let spaces = start.add(spaces).spaces.clone();
         start.add(documents::DocumentsFeature::new(&spaces));
         start.add(attachments::AttachmentsFeature::new(&spaces));
+        if let Some(bytes) = start.settings.section::<people::config::KeeperSettings>()?.space_quota
+        {
+            spaces.people().set_keeper_quota(bytes).await?;
+        }
+        start.add(people::PeopleFeature { people: spaces.people() });
         start.add(pmaps::PmapsFeature::new(&spaces));
         Ok(spaces)
     })

@@ -6,8 +6,9 @@ mod doctor;
 pub(crate) mod map_commands;
 pub mod routes;
 pub mod standing;
+pub mod words;
 
-use aether_crdt::{AttachmentConfig, OpenError, Spaces};
+use aether_crdt::{AttachmentConfig, ClosedSpace, OpenError, Space, Spaces, proto::space::Genesis};
 use aether_mesh::Node;
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
@@ -48,19 +49,17 @@ impl Feature for SpacesFeature {
     }
 
     fn stored(&self) -> BoxFuture<'_, Option<Vec<Stored>>> {
-        let stored = |id: String, name: &str| Stored {
-            kind: "space".to_owned(),
-            name: name.to_owned(),
-            id: Some(id),
+        let stored = |genesis: &Genesis| Stored {
+            kind: if genesis.is_private() { "private space" } else { "space" }.to_owned(),
+            name: genesis.name().to_owned(),
+            id: Some(genesis.space_id().to_string()),
         };
         async move {
             let open = self.spaces.list().await.ok()?;
             let closed = self.spaces.closed().await.ok()?;
-            let open = open.iter().map(|space| stored(space.id().to_string(), space.name()));
-            Some(
-                open.chain(closed.iter().map(|space| stored(space.id().to_string(), space.name())))
-                    .collect(),
-            )
+            let all =
+                open.iter().map(Space::genesis).chain(closed.iter().map(ClosedSpace::genesis));
+            Some(all.map(stored).collect())
         }
         .boxed()
     }

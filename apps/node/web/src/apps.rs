@@ -34,6 +34,7 @@ use data_encoding::HEXLOWER;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::Mutex;
 
+pub use self::registry::stored_access;
 use self::{listener::Sockets, origin::Origins, registry::Registry, sharing::Resources};
 
 type Api = server::Api<AppsFeature>;

@@ -9,11 +9,14 @@ use reqwest::{Body, Url};
 use serde_json::Value;
 
 use super::{
-    MapBatch, MapEvent, MapPage, NewSpace, Space, SpaceAccess, SpaceCompacted, SpaceContents,
-    SpaceEvent, SpaceImported, SpaceMembers, SpaceRole, SpaceStanding, SpaceSync, SpaceTicket,
-    Spaces,
+    MapBatch, MapEvent, MapPage, NewSpace, NewSpaceInvite, Space, SpaceAccess, SpaceCompacted,
+    SpaceContents, SpaceCopy, SpaceEvent, SpaceGrant, SpaceImported, SpaceInvite, SpaceMembers,
+    SpaceMode, SpacePeople, SpaceRequest, SpaceRole, SpaceStanding, SpaceSync, SpaceTicket, Spaces,
 };
-use crate::client::{Client, ClientError, Events, TIMEOUT};
+use crate::{
+    client::{Client, ClientError, Events, TIMEOUT},
+    people::client::with_words,
+};
 
 impl Client {
     /// Lists the node's spaces.
@@ -75,11 +78,79 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Joins a space by ticket.
+    /// Creates a space with any access mode, including private.
+    pub async fn create_space_in(
+        &self,
+        name: &str,
+        access: SpaceMode,
+    ) -> Result<Space, ClientError> {
+        let body = SpaceRequest { name: name.to_owned(), access };
+        self.json(self.http.post(self.path(["v1", "spaces"])?).json(&body).timeout(TIMEOUT)).await
+    }
+
+    /// Creates a space with the content of another, without its members and history.
+    pub async fn copy_space(
+        &self,
+        space: &str,
+        name: &str,
+        access: SpaceMode,
+    ) -> Result<Space, ClientError> {
+        let body = SpaceCopy { name: name.to_owned(), access };
+        self.json(self.http.post(self.path(["v1", "spaces", space, "copy"])?).json(&body)).await
+    }
+
+    /// Lists the people, nodes and keepers of a space.
+    pub async fn space_people(&self, space: &str) -> Result<SpacePeople, ClientError> {
+        let url = self.path(["v1", "spaces", space, "people"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Makes a link that grants a role to the first node that joins with it.
+    pub async fn invite_to_space(
+        &self,
+        space: &str,
+        role: SpaceRole,
+        lifetime: Duration,
+    ) -> Result<SpaceInvite, ClientError> {
+        let body = NewSpaceInvite { role, expires_in_seconds: Some(lifetime.as_secs()) };
+        let url = self.path(["v1", "spaces", space, "invites"])?;
+        self.json(self.http.post(url).json(&body).timeout(TIMEOUT)).await
+    }
+
+    /// Lists the node's open invites to a space.
+    pub async fn space_invites(&self, space: &str) -> Result<Vec<SpaceInvite>, ClientError> {
+        let url = self.path(["v1", "spaces", space, "invites"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Revokes an invite by its id.
+    pub async fn revoke_space_invite(&self, space: &str, id: &str) -> Result<(), ClientError> {
+        let url = self.path(["v1", "spaces", space, "invites", id])?;
+        self.send(self.http.delete(url).timeout(TIMEOUT)).await.map(drop)
+    }
+
+    /// Grants a node or a person a role, or with `None` expels them. With recovery words, the node
+    /// acts as the person who owns the space.
+    pub async fn set_space_member(
+        &self,
+        space: &str,
+        peer: &PeerId,
+        grant: Option<SpaceGrant>,
+        words: Option<&str>,
+    ) -> Result<(), ClientError> {
+        let url = self.path(["v1", "spaces", space, "members", &peer.to_string()])?;
+        let request = match grant {
+            Some(grant) => self.http.put(url).json(&grant),
+            None => self.http.delete(url),
+        };
+        self.send(words.into_iter().fold(request, with_words).timeout(TIMEOUT)).await.map(drop)
+    }
+
+    /// Joins a space by ticket or invite.
     pub async fn join_space(&self, ticket: &str) -> Result<Space, ClientError> {
         let body = SpaceTicket { ticket: ticket.to_owned() };
         let request = self.http.post(self.path(["v1", "spaces", "join"])?).json(&body);
-        self.json(request.timeout(TIMEOUT)).await
+        self.json(request.timeout(2 * TIMEOUT)).await
     }
 
     /// Returns a space by id or name. `state` adds a state hash, which reads the whole space.
@@ -121,9 +192,19 @@ impl Client {
         space: &str,
         dry_run: bool,
     ) -> Result<SpaceCompacted, ClientError> {
+        self.compact_space_as(space, dry_run, None).await
+    }
+
+    /// Like [`compact_space`](Self::compact_space), with the recovery words of the space's owner.
+    pub async fn compact_space_as(
+        &self,
+        space: &str,
+        dry_run: bool,
+        words: Option<&str>,
+    ) -> Result<SpaceCompacted, ClientError> {
         let mut url = self.path(["v1", "spaces", space, "compact"])?;
         url.query_pairs_mut().append_pair("dry_run", &dry_run.to_string());
-        self.json(self.http.post(url)).await
+        self.json(words.into_iter().fold(self.http.post(url), with_words)).await
     }
 
     /// Lists the members of a space.

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 /// What a node may do in a space, and what keeps it from syncing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceStanding {
-    /// `owner`, `admin`, `writer` or `reader`; `null` if the node may not read the space.
+    /// `owner`, `admin`, `writer`, `reader` or `keeper`; `null` if the node is sent nothing.
     pub role: Option<String>,
     /// The current problems.
     pub problems: Vec<SpaceProblem>,

@@ -144,6 +144,15 @@ impl ApiTokens {
         Ok(joined.capability.verify(&self.genesis, now, &revoked)?.role)
     }
 
+    /// Whether the token with this key was revoked, as of the last load.
+    pub fn is_revoked(&self, token: &PublicKey) -> bool {
+        self.revoked
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .any(|one| one.key() == *token)
+    }
+
     /// Reloads the revocations if the file has changed.
     fn reload(&self, now: Wall) -> Result<(), RevokeError> {
         let mut stamp = self.stamp.lock().unwrap_or_else(PoisonError::into_inner);

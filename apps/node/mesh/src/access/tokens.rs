@@ -12,6 +12,7 @@ use aether_mesh::{
 };
 use aether_node_api::client::ClientError;
 use aether_node_frame::{
+    feature::StoredAccess,
     server::tokens::{self, ApiTokens},
     system,
     terminal::{Common, Connected, NoNode, Output, Remote, Secret, output},
@@ -74,6 +75,25 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
          revoke     aether api revoke {id}\n"
     ));
     Ok(())
+}
+
+/// Lists the recorded tokens that are neither revoked nor expired.
+pub fn stored_access(data: &Path) -> anyhow::Result<Vec<StoredAccess>> {
+    let tokens = ApiTokens::open(data, key(data)?.public(), wall_now())?;
+    let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();
+    let valid = issued.lines().filter_map(|line| {
+        let (id, rest) = line.split_once(' ')?;
+        let (role, expires) = rest.split_once(' ')?;
+        // Times sort like their texts.
+        let is_valid = *expires >= *wall_now().to_string()
+            && !tokens.is_revoked(&super::commands::key_of(id).ok()?);
+        is_valid.then(|| StoredAccess {
+            kind: "token",
+            what: format!("for the API as {role}, until {expires}"),
+            revoke: format!("aether api revoke {id}"),
+        })
+    });
+    Ok(valid.collect())
 }
 
 /// Returns the key of a token, given either the whole token or its id.

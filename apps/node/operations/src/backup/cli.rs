@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use aether_node_frame::terminal::Remote;
+use aether_node_frame::{
+    encryption::{Decrypt, Encrypt},
+    terminal::Remote,
+};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
@@ -21,12 +24,16 @@ pub(super) enum BackupCommand {
         #[arg(long)]
         stopped: bool,
         #[command(flatten)]
+        encrypt: Encrypt,
+        #[command(flatten)]
         remote: Box<Remote>,
     },
     /// Verify a backup and summarize its contents; needs no running node
     Verify {
         /// The backup, or `-` for stdin
         file: PathBuf,
+        #[command(flatten)]
+        decrypt: Decrypt,
     },
     /// Restore a backup into an empty or missing data folder; the old node must never run again
     Restore {
@@ -38,5 +45,7 @@ pub(super) enum BackupCommand {
         /// without them. If a validator with later votes ever runs again, its group can fork.
         #[arg(long)]
         whole_mesh: bool,
+        #[command(flatten)]
+        decrypt: Decrypt,
     },
 }

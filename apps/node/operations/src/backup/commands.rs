@@ -9,16 +9,22 @@ use std::{
 
 use aether_consensus::Restored;
 use aether_node_api::client::ClientError;
-use aether_node_frame::terminal::{
-    Common, Connected, Output, Remote, output, save_as, system_node,
+use aether_node_frame::{
+    encryption::Encrypt,
+    feature::StoredAccess,
+    terminal::{Common, Connected, Output, Remote, output, save_as, system_node},
 };
-use aether_store::{Options, Store, files::Readers};
+use aether_store::{
+    Options, Store,
+    files::{AtomicFile, Readers},
+};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use indicatif::HumanBytes;
 use tokio::runtime::Runtime;
 
 use super::{
+    access,
     cli::{Backup, BackupCommand},
     format::{self, Summary},
     restore::restore,
@@ -28,15 +34,15 @@ use crate::maintenance::start::UNFINISHED;
 
 pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result<()> {
     match args.command {
-        BackupCommand::Create { file, stopped: true, .. } => {
+        BackupCommand::Create { file, stopped: true, encrypt, .. } => {
             let data = common.node_folder()?;
-            create(common, &file, |out| read_stopped(&data, out))
+            create(common, &file, &encrypt, |out| read_stopped(&data, out))
         }
-        BackupCommand::Create { file, remote, .. } => {
-            create(common, &file, |out| download(&runtime, common, &remote, out))
+        BackupCommand::Create { file, remote, encrypt, .. } => {
+            create(common, &file, &encrypt, |out| download(&runtime, common, &remote, out))
         }
-        BackupCommand::Verify { file } => {
-            let summary = format::read(open(&file)?, |_| Ok(()))
+        BackupCommand::Verify { file, decrypt } => {
+            let summary = format::read(decrypt.wrap(open(&file)?)?, |_| Ok(()))
                 .with_context(|| format!("invalid backup {}", file.display()))?;
             if let Some(damage) = damage(&summary) {
                 bail!(damage);
@@ -49,13 +55,13 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
             }
             Ok(())
         }
-        BackupCommand::Restore { file, whole_mesh } => {
+        BackupCommand::Restore { file, whole_mesh, decrypt } => {
             let data = common.node_folder()?;
             let how = if whole_mesh { Restored::WholeMesh } else { Restored::Member };
-            let summary = restore(open(&file)?, &data, how).with_context(|| {
+            let summary = restore(decrypt.wrap(open(&file)?)?, &data, how).with_context(|| {
                 format!("can't restore {} into {}", file.display(), data.display())
             })?;
-            print(common, "restored", &summary)?;
+            print_restored(common, &summary, &data)?;
             output::note(&format!(
                 "start the node on {}, and never the old one again; `aether doctor` then says \
                  which stores, maps and brokers need `recover`",
@@ -69,6 +75,27 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
     }
 }
 
+fn print_restored(common: &Common, summary: &Summary, data: &Path) -> anyhow::Result<()> {
+    let access = access::in_folder(data).unwrap_or_else(|error| {
+        output::note(&format!("can't list who has access again: {error:#}"));
+        Vec::new()
+    });
+    if common.output == Output::Json {
+        note_damage(summary);
+        let mut restored = serde_json::to_value(summary)?;
+        restored["access"] = serde_json::to_value(access)?;
+        return Ok(output::json(&restored)?);
+    }
+    print(common, "restored", summary)?;
+    if !access.is_empty() {
+        output::note("these are valid again, even if they were revoked or used after the backup:");
+    }
+    for StoredAccess { kind, what, revoke } in access {
+        output::note(&output::sanitize(&format!("  {kind} {what}; to end it: {revoke}")));
+    }
+    Ok(())
+}
+
 const fn groups_note(whole_mesh: bool) -> &'static str {
     if whole_mesh {
         "groups, ledgers and chains go on from the newest backup once all their validators run, \
@@ -80,7 +107,7 @@ const fn groups_note(whole_mesh: bool) -> &'static str {
     }
 }
 
-fn open(path: &Path) -> anyhow::Result<Box<dyn Read>> {
+fn open(path: &Path) -> anyhow::Result<Box<dyn Read + Send>> {
     if path == Path::new("-") {
         ensure!(
             !io::stdin().is_terminal(),
@@ -95,6 +122,7 @@ fn open(path: &Path) -> anyhow::Result<Box<dyn Read>> {
 fn create(
     common: &Common,
     path: &Path,
+    encrypt: &Encrypt,
     source: impl FnOnce(&mut dyn Write) -> anyhow::Result<Summary>,
 ) -> anyhow::Result<()> {
     if path == Path::new("-") {
@@ -102,8 +130,9 @@ fn create(
             !io::stdout().is_terminal(),
             "refusing to write a binary backup to a terminal: redirect stdout, or give a file name"
         );
-        let mut out = BufWriter::new(io::stdout().lock());
-        let saved = source(&mut out).and_then(|summary| Ok(out.flush().map(|()| summary)?));
+        let mut out = encrypt.wrap(BufWriter::new(io::stdout().lock()))?;
+        let saved =
+            source(out.writer()).and_then(|summary| Ok(out.finish()?.flush().map(|()| summary)?));
         let summary = saved.map_err(|error| match is_broken_pipe(&error) {
             // As text, because a broken pipe would otherwise count as success.
             true => anyhow::anyhow!("the backup is incomplete: {error:#}"),
@@ -119,9 +148,9 @@ fn create(
         "{} is not a regular file: give a file name, or - for stdout",
         path.display()
     );
-    let mut new = save_as(path, Readers::Owner).with_context(failed)?;
-    let summary = source(&mut new)?;
-    new.commit().with_context(failed)?;
+    let mut new = encrypt.wrap(save_as(path, Readers::Owner).with_context(failed)?)?;
+    let summary = source(new.writer())?;
+    new.finish().and_then(AtomicFile::commit).with_context(failed)?;
     print(common, "saved", &summary)
 }
 

@@ -3,8 +3,14 @@
 use std::io::{self, BufWriter, Write};
 
 use aether_node_api::problem::Problem;
-use aether_node_frame::server::{Binary, Routes, Tag, download};
-use axum::{body::Body, extract::State};
+use aether_node_frame::{
+    encryption::EncryptQuery,
+    server::{Binary, Routes, Tag, download},
+};
+use axum::{
+    body::Body,
+    extract::{Query, State},
+};
 use bytes::Bytes;
 use futures::stream;
 use tokio::{sync::mpsc, task::spawn_blocking};
@@ -27,10 +33,19 @@ pub(super) fn table() -> Routes {
 /// It has the node's own copy of everything at one moment, and asks no other node. The response
 /// breaks off if the node can't read its data.
 #[utoipa::path(get, path = "/v1/backup",
-    responses((status = 200, content_type = "application/octet-stream", body = String)))]
-async fn back_up_node(State(api): State<Api>) -> Result<Binary<Body>, Problem> {
+    params(("recipient" = Option<String>, Query,
+        description = "Encrypt it for these age recipients, separated by commas.")),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = String),
+        (status = 422, description = "Invalid recipient.", body = Problem),
+    ))]
+async fn back_up_node(
+    State(api): State<Api>,
+    Query(encrypt): Query<EncryptQuery>,
+) -> Result<Binary<Body>, Problem> {
     let permit = api.transfer_permit().await?;
     let (sender, mut pieces) = mpsc::channel(MAX_PIECES);
+    let body = encrypt.wrap(stream::poll_fn(move |context| pieces.poll_recv(context)))?;
     let store = api.node.store().clone();
     let data = api.data.clone();
     // The thread ends at its next write once the response is dropped.
@@ -44,7 +59,7 @@ async fn back_up_node(State(api): State<Api>) -> Result<Binary<Body>, Problem> {
             let _ = sender.blocking_send(Err(io::Error::other(error)));
         }
     });
-    Ok(download(permit, stream::poll_fn(move |context| pieces.poll_recv(context))))
+    Ok(download(permit, body))
 }
 
 /// Writes to a response, and blocks while its client lags.

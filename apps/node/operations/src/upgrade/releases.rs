@@ -45,6 +45,9 @@ const MEMPOOLS: &str = "going back while transactions wait for a block: that rel
 const SPACES: &str = "attachments, deleting or migrating documents, and expelling members of \
     spaces: that release has no attachments, shows deleted documents, and may hide later edits";
 
+const PRIVATE: &str = "private spaces: that release doesn't start with one, so delete them, and \
+    then restart this release once";
+
 /// The releases whose folders this program opens, oldest first.
 pub const RELEASES: &[Release] = &[
     Release {
@@ -59,7 +62,7 @@ pub const RELEASES: &[Release] = &[
     Release {
         name: "a1b1ee6",
         formats: Formats { store: 2, blobs: 1 },
-        lacks_kinds: &["chain"],
+        lacks_kinds: &["chain", "private space"],
         follows_recoveries: false,
         has_new_rules: false,
         lacks_settings: &[
@@ -72,6 +75,7 @@ pub const RELEASES: &[Release] = &[
             "edge",
             "evm",
             "jobs",
+            "keeper",
             "metrics",
             "raft",
             "relay",
@@ -86,6 +90,7 @@ pub const RELEASES: &[Release] = &[
             RULES,
             MEMPOOLS,
             SPACES,
+            PRIVATE,
             "EVM chains and apps: that release doesn't run them",
             "jobs and pipelines: that release doesn't run them, and lets clients change their \
              journals",
@@ -97,7 +102,7 @@ pub const RELEASES: &[Release] = &[
     Release {
         name: "585bb69",
         formats: Formats { store: 2, blobs: 1 },
-        lacks_kinds: &[],
+        lacks_kinds: &["private space"],
         follows_recoveries: false,
         has_new_rules: false,
         lacks_settings: &[
@@ -108,6 +113,7 @@ pub const RELEASES: &[Release] = &[
             "evm.keep_blocks",
             "evm.keep_state",
             "evm.stale_reads",
+            "keeper",
             "raft",
             "relay",
         ],
@@ -116,6 +122,7 @@ pub const RELEASES: &[Release] = &[
             RULES,
             MEMPOOLS,
             SPACES,
+            PRIVATE,
             "going back while new rules wait for a quorum: that release doesn't wait",
         ],
     },

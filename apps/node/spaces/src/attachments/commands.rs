@@ -17,6 +17,7 @@ use indicatif::HumanBytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::cli::{Attachment, Target};
+use crate::spaces::commands::note_unread;
 
 /// The number of bytes per file read.
 const CHUNK: usize = 256 << 10;
@@ -121,6 +122,7 @@ async fn save(mut content: Events<Bytes>, file: &Path, force: bool) -> anyhow::R
 
 async fn list(common: &Common, node: &Connected, space: &str, prefix: &str) -> anyhow::Result<()> {
     let mut all = node.explain(node.client.attachments(space, prefix, None).await)?;
+    note_unread(node, space).await;
     while let Some(after) = all.next.take() {
         let page = node.explain(node.client.attachments(space, prefix, Some(&after)).await)?;
         all.attachments.extend(page.attachments);

@@ -22,7 +22,7 @@ use comfy_table::{Cell, Color};
 
 use self::diff::difference;
 use super::cli::{Doc, DocArgs};
-use crate::spaces::commands::confirm;
+use crate::spaces::commands::{confirm, members};
 
 /// The number of digits displayed of a change's hash.
 const DIGITS: usize = 16;
@@ -206,6 +206,7 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         output::note("no changes yet; `aether doc edit` or `aether doc write` creates the first");
         return Ok(());
     }
+    let names = members::names(&node, &doc.space).await;
     let mut table = output::table(&["TIME", "AUTHOR", "OPERATIONS", "CHANGE"]);
     for change in &changes {
         let hash = change.change.get(..DIGITS).unwrap_or(&change.change);
@@ -218,7 +219,7 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         };
         table.add_row([
             Cell::new(output::sanitize(&change.time)),
-            Cell::new(change.author),
+            names.get(&change.author).map_or(Cell::new(change.author), Cell::new),
             Cell::new(change.operations),
             hash,
         ]);

@@ -7,9 +7,14 @@ use std::{
 };
 
 use aether_mesh::PeerId;
-use aether_node_api::spaces::{SpaceAccess, SpaceRole};
-use aether_node_frame::terminal::{self, Remote, time};
+use aether_node_api::spaces::{SpaceGrant, SpaceMode, SpaceRole};
+use aether_node_frame::{
+    encryption::{Decrypt, Encrypt},
+    terminal::{self, Remote, time},
+};
 use clap::{Args, Subcommand, ValueEnum};
+
+use super::words::OwnerArgs;
 
 /// Commands of `aether space`.
 #[derive(Debug, Subcommand)]
@@ -20,13 +25,13 @@ pub enum Space {
         name: String,
         /// Access for nodes that have not been granted a role
         #[arg(long, value_enum, default_value = "open")]
-        access: SpaceAccess,
+        access: SpaceMode,
         #[command(flatten)]
         remote: Remote,
     },
     /// Join a space, and wait while its entries arrive
     Join {
-        /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
+        /// The ticket or invite; `-` reads it from stdin, which hides it from other local users
         ticket: String,
         /// Return after this long, even if entries are still arriving
         #[arg(long, value_name = "TIME", default_value = "1m", value_parser = time)]
@@ -75,10 +80,39 @@ pub enum Space {
         #[command(flatten)]
         remote: Remote,
     },
-    /// List the nodes that were granted a role in a space
+    /// List the people and nodes that have a role in a space
     Members {
         /// The space's id or name
         space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Print a link that gives a role to whoever joins with it first
+    Invite {
+        /// The space's id or name
+        space: String,
+        /// The role to give
+        #[arg(value_enum)]
+        role: SpaceRole,
+        /// How long the link works; at most 366d
+        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
+        expires: Duration,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// List this node's invites that are neither used nor expired
+    Invites {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Revoke an invite
+    Uninvite {
+        /// The space's id or name
+        space: String,
+        /// The invite's id, as `invites` lists it
+        invite: String,
         #[command(flatten)]
         remote: Remote,
     },
@@ -86,12 +120,14 @@ pub enum Space {
     Grant {
         /// The space's id or name
         space: String,
-        /// The node's peer id
+        /// The id of the node or person
         #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         /// The role to grant
         #[arg(value_enum)]
-        role: SpaceRole,
+        role: SpaceGrant,
+        #[command(flatten)]
+        owner: OwnerArgs,
         #[command(flatten)]
         remote: Remote,
     },
@@ -100,9 +136,23 @@ pub enum Space {
     Expel {
         /// The space's id or name
         space: String,
-        /// The node's peer id
+        /// The id of the node or person
         #[arg(value_parser = terminal::peer)]
         peer: PeerId,
+        #[command(flatten)]
+        owner: OwnerArgs,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Copy a space's content into a new one, without its members and history
+    Copy {
+        /// The space's id or name
+        space: String,
+        /// The copy's name
+        name: String,
+        /// Access to the copy for nodes that have not been granted a role
+        #[arg(long, value_enum)]
+        access: SpaceMode,
         #[command(flatten)]
         remote: Remote,
     },
@@ -116,12 +166,16 @@ pub enum Space {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
+        encrypt: Encrypt,
+        #[command(flatten)]
         remote: Remote,
     },
     /// Import a file written by `export` on any node; safe to repeat
     Import {
         /// The file; `-` is stdin
         file: PathBuf,
+        #[command(flatten)]
+        decrypt: Decrypt,
         #[command(flatten)]
         remote: Remote,
     },
@@ -135,6 +189,8 @@ pub enum Space {
         /// Only report what would be removed
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        owner: OwnerArgs,
         #[command(flatten)]
         remote: Remote,
     },

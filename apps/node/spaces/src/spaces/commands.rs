@@ -1,6 +1,7 @@
 //! `aether space`.
 
 mod archive;
+pub(crate) mod members;
 pub(crate) mod watch;
 
 use std::{
@@ -8,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use aether_node_api::spaces as types;
+use aether_mesh::PeerId;
+use aether_node_api::{client::ClientError, spaces as types};
 use aether_node_frame::terminal::{
     Common, Connected, Output, Remote, output, read_ticket, until_stopped,
 };
@@ -16,7 +18,7 @@ use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
 use indicatif::HumanBytes;
 
-use super::cli::Space;
+use super::{cli::Space, words::OwnerArgs};
 
 /// How long no entry must arrive for a join to return, and how long the first one may take.
 const QUIET: Duration = Duration::from_millis(750);
@@ -28,66 +30,65 @@ pub(crate) async fn space(common: &Common, command: Space) -> anyhow::Result<()>
 }
 
 async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
+    let connect = |remote| Connected::new(common, &remote);
     match command {
         Space::Create { name, access, remote } => {
-            let node = Connected::new(common, &remote)?;
+            let node = connect(remote)?;
             check_name_is_free(&node, &name).await?;
-            let created = node.client.create_space_as(&name, access).await;
+            let created = node.client.create_space_in(&name, access).await;
             print_id(common, &node.explain(created)?)
         }
         Space::Join { ticket, timeout, remote } => {
             let ticket = read_ticket(ticket)?;
-            print_id(common, &join(&Connected::new(common, &remote)?, &ticket, timeout).await?)
+            print_id(common, &join(&connect(remote)?, &ticket, timeout).await?)
         }
         Space::List(remote) => list(common, &remote).await,
         Space::Contents { space, remote } => contents(common, &remote, &space).await,
         Space::Show { space, remote } => show(common, &remote, &space).await,
         Space::Wait { space, nodes, timeout, remote } => {
-            let node = Connected::new(common, &remote)?;
+            let node = connect(remote)?;
             node.explain(node.client.wait_for_space(&space, nodes.get(), timeout).await)
         }
         Space::Watch(args) => watch::watch(common, &args).await,
-        Space::Members { space, remote } => members(common, &remote, &space).await,
-        Space::Grant { space, peer, role, remote } => {
-            let node = Connected::new(common, &remote)?;
-            node.explain(node.client.grant_space(&space, &peer, role).await)
+        Space::Members { space, remote } => members::members(common, &remote, &space).await,
+        Space::Invite { space, role, expires, remote } => {
+            members::invite(common, &remote, &space, role, expires).await
         }
-        Space::Expel { space, peer, remote } => {
-            let node = Connected::new(common, &remote)?;
-            node.explain(node.client.expel_space(&space, &peer).await)
+        Space::Invites { space, remote } => members::invites(common, &remote, &space).await,
+        Space::Uninvite { space, invite, remote } => {
+            let node = connect(remote)?;
+            node.explain(node.client.revoke_space_invite(&space, &invite).await)
         }
-        Space::Export { space, file, force, remote } => {
-            archive::export(common, &remote, &space, &file, force).await
+        Space::Grant { space, peer, role, owner, remote } => {
+            set_member(&connect(remote)?, &space, &peer, Some(role), &owner).await
         }
-        Space::Import { file, remote } => archive::import(common, &remote, &file).await,
-        Space::Compact { space, dry_run, remote } => {
-            compact(common, &remote, &space, dry_run).await
+        Space::Expel { space, peer, owner, remote } => {
+            set_member(&connect(remote)?, &space, &peer, None, &owner).await
+        }
+        Space::Copy { space, name, access, remote } => {
+            let node = connect(remote)?;
+            check_name_is_free(&node, &name).await?;
+            print_id(common, &node.explain(node.client.copy_space(&space, &name, access).await)?)
+        }
+        Space::Export { space, file, force, encrypt, remote } => {
+            archive::export(common, &remote, &space, &file, force, &encrypt).await
+        }
+        Space::Import { file, decrypt, remote } => {
+            archive::import(common, &remote, &file, &decrypt).await
+        }
+        Space::Compact { space, dry_run, owner, remote } => {
+            compact(common, &remote, &space, dry_run, owner.read()?).await
         }
         Space::Close { space, remote } => {
-            let node = Connected::new(common, &remote)?;
+            let node = connect(remote)?;
             node.explain(node.client.close_space(&space).await)
         }
         Space::Open { space, remote } => {
-            let node = Connected::new(common, &remote)?;
+            let node = connect(remote)?;
             print_id(common, &node.explain(node.client.open_space(&space).await)?)
         }
-        Space::Delete { space, yes, remote } => {
-            let node = Connected::new(common, &remote)?;
-            if !yes {
-                let effect = "This deletes the node's copy of the space. Data that no other node \
-                              has is lost permanently.";
-                confirm(&space, effect)?;
-            }
-            node.explain(node.client.delete_space(&space).await)
-        }
-        Space::Ticket { space, remote } => {
-            let node = Connected::new(common, &remote)?;
-            let ticket = node.explain(node.client.space_ticket(&space).await)?;
-            match common.output {
-                Output::Json => Ok(output::json(&ticket)?),
-                Output::Table => Ok(output::line(&ticket.ticket)?),
-            }
-        }
+        Space::Delete { space, yes, remote } => delete(&connect(remote)?, &space, yes).await,
+        Space::Ticket { space, remote } => ticket(common, &connect(remote)?, &space).await,
     }
 }
 
@@ -142,6 +143,15 @@ async fn expects_more(node: &Connected, space: &types::Space) -> bool {
     sync.warnings.is_empty() && sync.peers.iter().any(|peer| peer.is_ahead || peer.awaits_reply)
 }
 
+/// Says so if a list may lack what the node can't decrypt.
+pub(crate) async fn note_unread(node: &Connected, space: &str) {
+    let problems = node.client.space_standing(space).await.map(|standing| standing.problems);
+    for problem in problems.iter().flatten().filter(|of| ["keeper", "locked"].contains(&&*of.kind))
+    {
+        output::note(&output::sanitize(&problem.message));
+    }
+}
+
 /// Prints the id of a space that was just created, joined or opened.
 fn print_id(common: &Common, space: &types::Space) -> anyhow::Result<()> {
     match common.output {
@@ -188,6 +198,7 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
 async fn contents(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
     let node = Connected::new(common, remote)?;
     let contents = node.explain(node.client.space_contents(space).await)?;
+    note_unread(&node, space).await;
     if common.output == Output::Json {
         return Ok(output::json(&contents)?);
     }
@@ -205,26 +216,53 @@ async fn contents(common: &Common, remote: &Remote, space: &str) -> anyhow::Resu
     Ok(output::line(&table.trim_fmt())?)
 }
 
-async fn members(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
-    let node = Connected::new(common, remote)?;
-    let members = node.explain(node.client.space_members(space).await)?;
-    if common.output == Output::Json {
-        return Ok(output::json(&members)?);
+/// Grants a role, or with `None` expels.
+async fn set_member(
+    node: &Connected,
+    space: &str,
+    peer: &PeerId,
+    grant: Option<types::SpaceGrant>,
+    owner: &OwnerArgs,
+) -> anyhow::Result<()> {
+    let words = owner.read()?;
+    let set = node.client.set_space_member(space, peer, grant, words.as_deref()).await;
+    explain_owner(node, space, words.is_some(), set).await
+}
+
+/// Adds to a refusal that the recovery words would do, if they would.
+async fn explain_owner<T>(
+    node: &Connected,
+    space: &str,
+    has_words: bool,
+    outcome: Result<T, ClientError>,
+) -> anyhow::Result<T> {
+    let needs_owner =
+        |detail: &str| detail.contains("the admin role") || detail.contains("only an owner");
+    if !has_words
+        && matches!(&outcome, Err(ClientError::Refused(problem)) if needs_owner(&problem.detail))
+        && let Ok(person) = node.client.person().await
+        && person.spaces.iter().any(|of| of.is_owned && (of.name == space || of.id == space))
+    {
+        return node.explain(outcome).context("pass --as-owner, and give the recovery words");
     }
-    if members.members.is_empty() {
-        output::note("no roles granted yet; see `aether space grant`");
-        return Ok(());
+    node.explain(outcome)
+}
+
+async fn ticket(common: &Common, node: &Connected, space: &str) -> anyhow::Result<()> {
+    let ticket = node.explain(node.client.space_ticket(space).await)?;
+    match common.output {
+        Output::Json => Ok(output::json(&ticket)?),
+        Output::Table => Ok(output::line(&ticket.ticket)?),
     }
-    let mut table = output::table(&["PEER ID", "ROLE"]);
-    for member in &members.members {
-        let role = match member.role {
-            types::SpaceRole::Reader => "reader",
-            types::SpaceRole::Writer => "writer",
-            types::SpaceRole::Admin => "admin",
-        };
-        table.add_row([Cell::new(member.peer), Cell::new(role)]);
+}
+
+async fn delete(node: &Connected, space: &str, yes: bool) -> anyhow::Result<()> {
+    if !yes {
+        let effect = "This deletes the node's copy of the space. Data that no other node has is \
+                      lost permanently.";
+        confirm(space, effect)?;
     }
-    Ok(output::line(&table.trim_fmt())?)
+    node.explain(node.client.delete_space(space).await)
 }
 
 async fn compact(
@@ -232,13 +270,14 @@ async fn compact(
     remote: &Remote,
     space: &str,
     dry_run: bool,
+    words: Option<String>,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, remote)?;
     let bar = archive::spinner("{spinner} looking for reclaimable data, {elapsed}");
     bar.enable_steady_tick(Duration::from_millis(100));
-    let compacted = node.client.compact_space(space, dry_run).await;
+    let compacted = node.client.compact_space_as(space, dry_run, words.as_deref()).await;
     bar.finish_and_clear();
-    let compacted = node.explain(compacted)?;
+    let compacted = explain_owner(&node, space, words.is_some(), compacted).await?;
     if common.output == Output::Json {
         return Ok(output::json(&compacted)?);
     }

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::{
     cli::{Map, MapArgs, MapWatchArgs, ScanArgs},
-    commands::watch::with_notes,
+    commands::{note_unread, watch::with_notes},
 };
 
 /// The maximum number of entries per page.
@@ -74,6 +74,9 @@ async fn page(
     after: Option<&str>,
     limit: usize,
 ) -> anyhow::Result<MapPage> {
+    if after.is_none() {
+        note_unread(node, &place.space).await;
+    }
     let page = node.client.map_page(&place.space, &place.map, prefix, after, limit);
     node.explain(page.await)
 }

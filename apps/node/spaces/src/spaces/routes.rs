@@ -7,8 +7,9 @@ mod archive;
 mod compaction;
 mod contents;
 mod events;
+mod invites;
 mod lifecycle;
-mod members;
+pub(crate) mod members;
 mod page;
 pub(crate) mod refusals;
 mod retry;
@@ -18,14 +19,16 @@ mod wait;
 mod watch;
 
 use aether_crdt::{
-    LookupError, Map, Mode, OpenError, Status, WriteError, WriteFailed, proto::replica,
+    CopySpaceError, LookupError, Map, Mode, OpenError, Status, WriteError, WriteFailed,
+    proto::replica,
 };
 use aether_mesh::access::Role;
 use aether_node_api::{
     errors::error_chain,
     problem::Problem,
     spaces::{
-        ClosedSpace, MapBatch, NewSpace, Space, SpaceAccess, SpaceStatus, SpaceTicket, Spaces,
+        ClosedSpace, MapBatch, Space, SpaceCopy, SpaceMode, SpaceRequest, SpaceStatus, SpaceTicket,
+        Spaces,
     },
 };
 use aether_node_frame::server::{Input, Routes, Tag, conditions, json::ExactJson};
@@ -39,7 +42,7 @@ use serde_json::Value;
 use utoipa_axum::routes;
 
 use self::value::AnyJson;
-use super::{Api, standing};
+use super::{Api, standing, words};
 
 const TAG: Tag = Tag::of_resources("spaces", "Spaces, and the maps in them.");
 
@@ -54,6 +57,8 @@ pub(super) fn table() -> Routes {
         .reader(routes!(contents::contents))
         .reader(routes!(archive::archive))
         .reader(routes!(members::members))
+        .reader(routes!(members::people))
+        .reader(routes!(invites::invites))
         .reader(routes!(sync::sync))
         .reader(routes!(sync::show_standing))
         .reader(routes!(wait::wait))
@@ -66,6 +71,9 @@ pub(super) fn table() -> Routes {
         .with(Role::Writer, Input::LARGE.conditional(), routes!(put, remove))
         .with(Role::Writer, Input::LARGE, routes!(write))
         .admin(routes!(join))
+        .admin(routes!(copy))
+        .admin(routes!(invites::invite))
+        .admin(routes!(invites::uninvite))
         .admin(routes!(lifecycle::close))
         .admin(routes!(compaction::compact))
         .admin(routes!(lifecycle::open_again))
@@ -98,8 +106,9 @@ async fn list(State(api): State<Api>) -> Result<Json<Spaces>, Problem> {
     Ok(Json(Spaces { spaces, closed: closed.collect() }))
 }
 
-/// Creates a space. Unless `access` is set, anyone with its ticket can read and write it.
-#[utoipa::path(post, path = "/v1/spaces", request_body = NewSpace, responses(
+/// Creates a space. Unless `access` is set, anyone with its ticket can read and write it. A private
+/// space belongs to the node's person, if it has one.
+#[utoipa::path(post, path = "/v1/spaces", request_body = SpaceRequest, responses(
     (status = 201, body = Space),
     (status = 422, description = "The name is too long.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
@@ -107,21 +116,48 @@ async fn list(State(api): State<Api>) -> Result<Json<Spaces>, Problem> {
 ))]
 async fn create(
     State(api): State<Api>,
-    Json(NewSpace { name, access }): Json<NewSpace>,
+    Json(SpaceRequest { name, access }): Json<SpaceRequest>,
 ) -> Result<(StatusCode, Json<Space>), Problem> {
-    let mode = match access {
-        SpaceAccess::Open => Mode::Open,
-        SpaceAccess::Readable => Mode::Readable,
-        SpaceAccess::Granted => Mode::Granted,
-    };
-    let space = api.spaces.create_as(&name, mode).await.map_err(open_problem)?;
+    let space = api.spaces.create_as(&name, mode(access)).await.map_err(open_problem)?;
     Ok((StatusCode::CREATED, Json(describe(&space).await?)))
 }
 
-/// Joins a space by ticket. Its content is replicated from the nodes that have it, and the nodes
-/// named in the ticket are dialled. Joining is idempotent.
+const fn mode(access: SpaceMode) -> Mode {
+    match access {
+        SpaceMode::Open => Mode::Open,
+        SpaceMode::Readable => Mode::Readable,
+        SpaceMode::Granted => Mode::Granted,
+        _ => Mode::Private,
+    }
+}
+
+/// Creates a space with this node's content of another, without its members and history. Responds
+/// once the copy is durable.
+#[utoipa::path(post, path = "/v1/spaces/{space}/copy", request_body = SpaceCopy,
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    responses(
+        (status = 201, body = Space),
+        (status = 409, description = "Some content can't be read or written.", body = Problem),
+    ))]
+async fn copy(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+    Json(SpaceCopy { name, access }): Json<SpaceCopy>,
+) -> Result<(StatusCode, Json<Space>), Problem> {
+    let _permit = api.transfer_permit().await?;
+    match api.spaces.copy(&open(&api.spaces, &space).await?, &name, mode(access)).await {
+        Ok(copy) => Ok((StatusCode::CREATED, Json(describe(&copy).await?))),
+        Err(CopySpaceError::Open(error)) => Err(open_problem(error)),
+        Err(error) => Err(Problem::conflict(error_chain(&error))),
+    }
+}
+
+/// Joins a space by ticket or invite. Its content is replicated from the nodes that have it, and
+/// the nodes named in the ticket are dialled. Joining is idempotent.
 #[utoipa::path(post, path = "/v1/spaces/join", request_body = SpaceTicket, responses(
     (status = 200, body = Space),
+    (status = 403, description = "The invite has expired or is used.", body = Problem),
+    (status = 504, description = "The inviting node doesn't answer.", body = Problem),
     (status = 422, description = "Invalid or unsupported ticket.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
     (status = 507, description = "The change can't be stored.", body = Problem),
@@ -362,6 +398,19 @@ pub(crate) async fn open(
     spaces.get(space).await.map_err(open_problem)
 }
 
+/// Opens a space as the person who owns it, if the request has recovery words.
+async fn open_as(
+    api: &Api,
+    space: &str,
+    headers: &HeaderMap,
+) -> Result<aether_crdt::Space, Problem> {
+    let space = open(&api.spaces, space).await?;
+    match words::optional(headers)? {
+        Some(words) => space.as_owner(&words).map_err(refusals::people_problem),
+        None => Ok(space),
+    }
+}
+
 async fn open_map(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJson>, Problem> {
     Ok(open(&api.spaces, space).await?.map(map))
 }
@@ -409,6 +458,10 @@ async fn blocking<T: Send + 'static>(
 
 pub fn open_problem(error: OpenError) -> Problem {
     let status = match error {
+        OpenError::People(error) => match error.downcast() {
+            Ok(error) => return refusals::people_problem(*error),
+            Err(error) => return Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error),
+        },
         OpenError::Closed => StatusCode::SERVICE_UNAVAILABLE,
         OpenError::NotFound { .. } => StatusCode::NOT_FOUND,
         OpenError::Ambiguous { .. } | OpenError::Left { .. } => StatusCode::CONFLICT,

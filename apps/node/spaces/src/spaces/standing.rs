@@ -1,6 +1,6 @@
 //! A space's role and problems, as all routes, `doctor` and the metrics show them.
 
-use aether_crdt::{OpenError, Role, Space, Standing};
+use aether_crdt::{OpenError, ProblemKind, Role, Space, Standing};
 use aether_node_api::spaces::{SpaceProblem, SpaceStanding};
 
 pub(super) async fn read(space: &Space) -> Result<SpaceStanding, OpenError> {
@@ -14,6 +14,7 @@ pub async fn warnings(space: &Space) -> Result<Vec<String>, OpenError> {
 }
 
 pub(super) fn describe(space: &Space, standing: Standing) -> SpaceStanding {
+    let is_keeper = standing.problems.iter().any(|problem| problem.kind == ProblemKind::Keeper);
     let of_entries = standing.problems.into_iter().map(|problem| SpaceProblem {
         kind: problem.kind.as_str().to_owned(),
         peer: problem.peer,
@@ -21,16 +22,22 @@ pub(super) fn describe(space: &Space, standing: Standing) -> SpaceStanding {
         is_warning: problem.kind.is_warning(),
         _non_exhaustive: (),
     });
-    let of_files = space.attachments().warnings().into_iter().map(|message| SpaceProblem {
-        kind: "attachments".to_owned(),
+    let of_files = space.attachments().warnings().into_iter().map(|text| ("attachments", text));
+    let of_people = space.people_warnings().into_iter().map(|text| ("people", text));
+    let others = of_files.chain(of_people).map(|(kind, message)| SpaceProblem {
+        kind: kind.to_owned(),
         peer: None,
         message,
         is_warning: true,
         _non_exhaustive: (),
     });
     SpaceStanding {
-        role: standing.role.as_ref().map(Role::to_string),
-        problems: of_entries.chain(of_files).collect(),
+        role: if is_keeper {
+            Some("keeper".to_owned())
+        } else {
+            standing.role.as_ref().map(Role::to_string)
+        },
+        problems: of_entries.chain(others).collect(),
         _non_exhaustive: (),
     }
 }

@@ -13,6 +13,7 @@ use aether_node_api::{
     apps::{AppGrant, AppSource},
     problem::Problem,
 };
+use aether_node_frame::{feature::StoredAccess, terminal::output::quote};
 use aether_store::files::{self, Readers};
 use anyhow::{Context as _, ensure};
 use axum::http::StatusCode;
@@ -149,6 +150,29 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
         "invalid app name {name:?}: expected up to {MAX_NAME} of a-z, 0-9 and single hyphens \
          between them, and not {WALLET:?}; choose one with --name"
     ))
+}
+
+/// Lists the guests and grants of the apps in a data folder.
+pub fn stored_access(data: &Path) -> anyhow::Result<Vec<StoredAccess>> {
+    let right = |write| if write { "writes" } else { "reads" };
+    let mut all = Vec::new();
+    for (app, record) in Registry::open(data)?.read(|apps| apps.served.clone()) {
+        let guests = record.invites.iter().filter(|(_, invite)| invite.is_valid());
+        all.extend(guests.map(|(guest, invite)| StoredAccess {
+            kind: "guest",
+            what: format!("{guest} {} in the app {app}", right(invite.write)),
+            revoke: format!("aether app uninvite {app} {}", quote(guest)),
+        }));
+        all.extend(record.grants.iter().map(|grant| {
+            let target = Target::of(grant).to_string();
+            StoredAccess {
+                kind: "grant",
+                what: format!("by which the app {app} {} {target}", right(grant.write)),
+                revoke: format!("aether app revoke {app} {}", quote(&target)),
+            }
+        }));
+    }
+    Ok(all)
 }
 
 pub(super) struct Registry {

@@ -2,16 +2,19 @@
 
 use std::{
     fs::{self, File},
-    io::{self, IsTerminal as _, Read, Write as _},
+    io::{self, IsTerminal as _, Read},
     path::Path,
     sync::{Arc, Mutex, PoisonError},
 };
 
 use aether_crdt::proto::archive::{ArchiveError, Contents, Decoder};
 use aether_node_api::{client::ClientError, spaces::SpaceImported};
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, save_as};
+use aether_node_frame::{
+    encryption::{Decrypt, Encrypt},
+    terminal::{Common, Connected, Output, Remote, output, save_as},
+};
 use aether_store::files::Readers;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
@@ -25,6 +28,7 @@ pub(super) async fn export(
     space: &str,
     file: &Path,
     force: bool,
+    encrypt: &Encrypt,
 ) -> anyhow::Result<()> {
     // Reject a bad path before the export rather than after it.
     if !force && fs::symlink_metadata(file).is_ok() {
@@ -32,19 +36,22 @@ pub(super) async fn export(
     }
     let node = Connected::new(common, remote)?;
     let absent = absent_attachment(&node, space).await;
-    let mut bytes = node.explain(node.client.export_space(space).await)?;
+
     let partial = save_as(file, Readers::Default);
-    let mut partial = partial.with_context(|| format!("failed to create {}", file.display()))?;
+    let partial = partial.with_context(|| format!("failed to create {}", file.display()))?;
+    let mut partial = encrypt.wrap(partial)?;
+    let mut bytes = node.explain(node.client.export_space(space).await)?;
     let failed = || format!("failed to write {}; the partial file was deleted", file.display());
     let bar = spinner("exporting {bytes}, {bytes_per_sec}");
     let mut check = Check::default();
     while let Some(chunk) = bytes.next().await {
         let chunk = chunk.context("export was interrupted; the partial file was deleted")?;
         check.push(&chunk)?;
-        partial.write_all(&chunk).with_context(failed)?;
+        partial.writer().write_all(&chunk).with_context(failed)?;
         bar.inc(chunk.len() as u64);
     }
     let contents = check.0.end()?;
+    let partial = partial.finish().with_context(failed)?;
     let committed = if force { partial.commit() } else { partial.commit_new() };
     if committed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
         bail!("{} was created during the export; choose another name", file.display());
@@ -99,9 +106,15 @@ impl Check {
     }
 }
 
-pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> anyhow::Result<()> {
+pub(super) async fn import(
+    common: &Common,
+    remote: &Remote,
+    file: &Path,
+    decrypt: &Decrypt,
+) -> anyhow::Result<()> {
     let node = Connected::new(common, remote)?;
     let (from, size) = open(file)?;
+    let from = decrypt.wrap(from)?;
     let bar = match size.filter(|_| io::stderr().is_terminal()) {
         Some(size) => {
             let style =
@@ -117,8 +130,9 @@ pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> any
     bar.finish_and_clear();
     let imported = match (imported, damage.lock().unwrap_or_else(PoisonError::into_inner).take()) {
         (Err(ClientError::Broken { .. }), Some(damage)) => {
-            return Err(anyhow::Error::from(damage)
-                .context("corrupt archive; the entries before the damage were imported"));
+            return Err(
+                damage.context("corrupt archive; the entries before the damage were imported")
+            );
         }
         (imported, _) => node.explain(imported)?,
     };
@@ -158,7 +172,7 @@ fn open(file: &Path) -> anyhow::Result<(Box<dyn Read + Send>, Option<u64>)> {
 /// connection when it reaches corrupt data.
 fn chunks(
     from: impl Read + Send + 'static,
-    damage: Arc<Mutex<Option<ArchiveError>>>,
+    damage: Arc<Mutex<Option<anyhow::Error>>>,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
     stream::try_unfold((from, Check::default()), move |(mut from, mut check)| {
         let damage = damage.clone();
@@ -169,13 +183,17 @@ fn chunks(
                 chunk.truncate(len);
                 Ok::<_, io::Error>((from, chunk))
             };
-            let (from, chunk) = tokio::task::spawn_blocking(read).await??;
+            // That is how damage in an encrypted file shows.
+            let unreadable = |error: &io::Error| {
+                *damage.lock().unwrap_or_else(PoisonError::into_inner) = Some(anyhow!("{error}"));
+            };
+            let (from, chunk) = tokio::task::spawn_blocking(read).await?.inspect_err(unreadable)?;
             let found = match chunk.is_empty() {
                 true => check.0.end().map(drop),
                 false => check.push(&chunk),
             };
             if let Err(error) = found {
-                *damage.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                *damage.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.into());
             }
             Ok((!chunk.is_empty()).then(|| (Bytes::from(chunk), (from, check))))
         }

@@ -236,6 +236,7 @@ fn lines(text: &Text) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Err
 pub(super) async fn export(common: &Common, args: &ExportArgs) -> anyhow::Result<()> {
     let ExportArgs { place, file, table } = args;
     let node = Connected::new(common, &place.remote)?;
+
     let format = table.format_of(file).unwrap_or(Format::Jsonl);
     if file == Path::new("-") {
         return write(&node, place, Box::new(io::stdout()), format, *table).await.map(drop);

@@ -4,14 +4,17 @@ use std::io;
 
 use aether_crdt::{ExportError, ImportError, Imported};
 use aether_node_api::{errors::error_chain, problem::Problem, spaces::SpaceImported};
-use aether_node_frame::server::{
-    body::BodyReader,
-    chunks::{ChunkWriter, MAX_CHUNKS},
+use aether_node_frame::{
+    encryption::EncryptQuery,
+    server::{
+        body::BodyReader,
+        chunks::{ChunkWriter, MAX_CHUNKS},
+    },
 };
 use axum::{
     Json,
     body::Body,
-    extract::{Path, State},
+    extract::{Path, Query, State},
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
 };
@@ -24,19 +27,27 @@ use crate::spaces::Api;
 /// Exports the node's current copy of a space as an archive: a backup that another node can import.
 /// The archive has an end record, without which it is incomplete.
 #[utoipa::path(get, path = "/v1/spaces/{space}/archive",
-    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    params(
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
+        ("recipient" = Option<String>, Query,
+            description = "Encrypt it for these age recipients, separated by commas."),
+    ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
         (status = 404, description = "Not found.", body = Problem),
         (status = 409, description = "Ambiguous name, or the space is closed.", body = Problem),
+        (status = 422, description = "Invalid recipient.", body = Problem),
     ))]
 pub(super) async fn archive(
     State(api): State<Api>,
     Path(space): Path<String>,
+    Query(encrypt): Query<EncryptQuery>,
 ) -> Result<Response, Problem> {
     let permit = api.transfer_permit().await?;
     let space = open(&api.spaces, &space).await?;
     let (chunks, mut taken) = mpsc::channel(MAX_CHUNKS);
+    let body =
+        Body::from_stream(encrypt.wrap(stream::poll_fn(move |context| taken.poll_recv(context)))?);
     let writer = ChunkWriter::new(chunks.clone());
     #[expect(
         clippy::disallowed_methods,
@@ -53,7 +64,7 @@ pub(super) async fn archive(
             let _ = chunks.send(Err(io::Error::other(error))).await;
         }
     });
-    let body = Body::from_stream(stream::poll_fn(move |context| taken.poll_recv(context)));
+
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }
 

@@ -5,11 +5,11 @@ use aether_node_api::{errors::error_chain, problem::Problem, spaces::SpaceCompac
 use axum::{
     Json,
     extract::{Path, Query, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
 };
 use serde::Deserialize;
 
-use super::{open, write_problem};
+use super::{open_as, write_problem};
 use crate::spaces::Api;
 
 /// Query parameters for compacting a space.
@@ -20,12 +20,13 @@ pub(super) struct CompactQuery {
 }
 
 /// Discards, on all nodes, the payloads of entries whose values were overwritten or removed. The
-/// visible state doesn't change. Only an owner's node can compact. Reads the whole space, and
+/// visible state doesn't change. Only an owner can compact. Reads the whole space, and
 /// responds once the decision is durable; the payloads are dropped afterwards.
 #[utoipa::path(post, path = "/v1/spaces/{space}/compact",
     params(
         ("space" = String, Path, description = "The id, or the name if it is unique."),
         ("dry_run" = Option<bool>, Query, description = "Only report what would be removed."),
+        ("Aether-Words" = Option<String>, Header, description = "The owner's recovery words."),
     ),
     responses(
         (status = 200, body = SpaceCompacted),
@@ -39,8 +40,9 @@ pub(super) async fn compact(
     State(api): State<Api>,
     Path(space): Path<String>,
     Query(query): Query<CompactQuery>,
+    headers: HeaderMap,
 ) -> Result<Json<SpaceCompacted>, Problem> {
-    let space = open(&api.spaces, &space).await?;
+    let space = open_as(&api, &space, &headers).await?;
     let _permit = api.work_permit().await?;
     let compacted = match query.dry_run {
         true => space.compactable(|_| {}).await,

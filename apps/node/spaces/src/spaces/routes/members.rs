@@ -1,18 +1,18 @@
 //! Routes for the members of a space and their roles.
 
-use aether_crdt::{ChangeAccessError, Role, WriteError};
+use aether_crdt::{ChangeAccessError, Mode, Participant, Role, WriteError};
 use aether_node_api::{
     problem::Problem,
-    spaces::{SpaceMember, SpaceMembers, SpaceRole},
+    spaces::{SpaceGrant, SpaceMember, SpaceMembers, SpaceParticipant, SpacePeople, SpaceRole},
 };
 use aether_node_frame::server::parse_peer;
 use axum::{
     Json,
     extract::{Path, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
 };
 
-use super::{open, open_problem, write_problem};
+use super::{open, open_as, open_problem, write_problem};
 use crate::spaces::Api;
 
 /// Lists a space's members: the nodes that were granted a role. A space with open access may have
@@ -42,14 +42,46 @@ pub(super) async fn members(
     Ok(Json(SpaceMembers { members: described.collect() }))
 }
 
+/// Lists a space's people with their devices, its other members, and its keepers. Expelled people
+/// and devices are listed too, so that the authors of earlier changes can be named.
+#[utoipa::path(get, path = "/v1/spaces/{space}/people", operation_id = "listSpacePeople",
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    responses((status = 200, body = SpacePeople)))]
+pub(super) async fn people(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<Json<SpacePeople>, Problem> {
+    let space = open(&api.spaces, &space).await?;
+    let access = match space.genesis().mode() {
+        Mode::Open => "open",
+        Mode::Readable => "readable",
+        Mode::Private => "private",
+        _ => "granted",
+    };
+    let people = space.people().await.map_err(open_problem)?.into_iter().map(participant).collect();
+    Ok(Json(SpacePeople { access: access.to_owned(), people, _non_exhaustive: () }))
+}
+
+pub(crate) fn participant(one: Participant) -> SpaceParticipant {
+    SpaceParticipant {
+        peer: one.peer,
+        role: one.is_keeper.then(|| "keeper".to_owned()).or(one.role.map(|role| role.to_string())),
+        person: one.person.as_ref().map(|person| person.id),
+        person_name: one.person.map(|person| person.name).filter(|name| !name.is_empty()),
+        name: one.name,
+        _non_exhaustive: (),
+    }
+}
+
 /// Durably grants a node a role in a space. This node must be the space's owner, or an admin if the
 /// role is writer or lower.
 #[utoipa::path(put, path = "/v1/spaces/{space}/members/{peer}",
     params(
         ("space" = String, Path, description = "The id, or the name if it is unique."),
-        ("peer" = String, Path, description = "The node's peer id."),
+        ("peer" = String, Path, description = "The id of the node or person."),
+        ("Aether-Words" = Option<String>, Header, description = "The owner's recovery words."),
     ),
-    request_body = SpaceRole,
+    request_body = SpaceGrant,
     responses(
         (status = 204),
         (status = 403, description = "This node may not grant the role.", body = Problem),
@@ -60,16 +92,18 @@ pub(super) async fn members(
 pub(super) async fn grant(
     State(api): State<Api>,
     Path((space, peer)): Path<(String, String)>,
-    Json(role): Json<SpaceRole>,
+    headers: HeaderMap,
+    Json(role): Json<SpaceGrant>,
 ) -> Result<StatusCode, Problem> {
-    let role = match role {
-        SpaceRole::Reader => Role::Reader,
-        SpaceRole::Writer => Role::Writer,
-        SpaceRole::Admin => Role::Admin,
-    };
-    let space = open(&api.spaces, &space).await?;
+    let space = open_as(&api, &space, &headers).await?;
     let peer = parse_peer(&peer)?;
-    space.grant(&peer, role).await.map_err(access_problem)?;
+    let granted = match role {
+        SpaceGrant::Reader => space.grant(&peer, Role::Reader).await,
+        SpaceGrant::Writer => space.grant(&peer, Role::Writer).await,
+        SpaceGrant::Admin => space.grant(&peer, Role::Admin).await,
+        _ => space.grant_keeper(&peer).await,
+    };
+    granted.map_err(access_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -78,7 +112,8 @@ pub(super) async fn grant(
 #[utoipa::path(delete, path = "/v1/spaces/{space}/members/{peer}",
     params(
         ("space" = String, Path, description = "The id, or the name if it is unique."),
-        ("peer" = String, Path, description = "The node's peer id."),
+        ("peer" = String, Path, description = "The id of the node or person."),
+        ("Aether-Words" = Option<String>, Header, description = "The owner's recovery words."),
     ),
     responses(
         (status = 204),
@@ -90,8 +125,9 @@ pub(super) async fn grant(
 pub(super) async fn expel(
     State(api): State<Api>,
     Path((space, peer)): Path<(String, String)>,
+    headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
-    let space = open(&api.spaces, &space).await?;
+    let space = open_as(&api, &space, &headers).await?;
     let peer = parse_peer(&peer)?;
     space.remove(&peer).await.map_err(access_problem)?;
     Ok(StatusCode::NO_CONTENT)

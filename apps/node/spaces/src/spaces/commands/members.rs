@@ -1,0 +1,100 @@
+//! Listing and inviting the members of a space.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use aether_mesh::PeerId;
+use aether_node_api::spaces::{SpaceParticipant, SpaceRole};
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
+
+/// Returns a private space's people and nodes. Other spaces, and older nodes, have none.
+async fn people(node: &Connected, space: &str) -> Vec<SpaceParticipant> {
+    let found = node.client.space_people(space).await.ok().filter(|of| of.access == "private");
+    found.map(|found| found.people).unwrap_or_default()
+}
+
+/// Returns the names of the nodes that belong to people, such as `Ada (phone)`.
+pub(crate) async fn names(node: &Connected, space: &str) -> BTreeMap<PeerId, String> {
+    let named = people(node, space).await.into_iter().filter_map(|one| {
+        Some((one.peer, output::sanitize(&format!("{} ({})", one.person_name?, one.name?))))
+    });
+    named.collect()
+}
+
+pub(crate) fn table(people: &[SpaceParticipant]) -> String {
+    let mut table = output::table(&["PERSON", "NODE", "ROLE", "ID"]);
+    for one in people {
+        let Some(role) = &one.role else { continue };
+        let name = match (&one.name, &one.person_name) {
+            (Some(name), _) => output::sanitize(name),
+            (None, Some(_)) if one.person != Some(one.peer) => "unconfirmed".to_owned(),
+            (None, _) => "-".to_owned(),
+        };
+        let person = output::sanitize(one.person_name.as_deref().unwrap_or("-"));
+        table.add_row([person, name, role.clone(), one.peer.to_string()]);
+    }
+    table.trim_fmt()
+}
+
+pub(super) async fn members(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let members = node.explain(node.client.space_members(space).await)?;
+    let people = people(&node, space).await;
+    match (common.output, people.is_empty()) {
+        (Output::Json, true) => output::json(&members)?,
+        (Output::Json, false) => {
+            output::json(&serde_json::json!({ "members": members.members, "people": people }))?;
+        }
+        (Output::Table, false) => output::line(&table(&people))?,
+        (Output::Table, true) if members.members.is_empty() => {
+            output::note("no roles granted yet; see `aether space grant`");
+        }
+        (Output::Table, true) => {
+            let mut table = output::table(&["PEER ID", "ROLE"]);
+            for member in &members.members {
+                let role = match member.role {
+                    SpaceRole::Reader => "reader",
+                    SpaceRole::Writer => "writer",
+                    SpaceRole::Admin => "admin",
+                };
+                table.add_row([&member.peer.to_string(), role]);
+            }
+            output::line(&table.trim_fmt())?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn invite(
+    common: &Common,
+    remote: &Remote,
+    space: &str,
+    role: SpaceRole,
+    lifetime: Duration,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let invite = node.explain(node.client.invite_to_space(space, role, lifetime).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&invite)?);
+    }
+    output::line(invite.link.as_deref().unwrap_or_default())?;
+    output::note(&format!(
+        "`aether space join LINK` works once, until {}, while this node is running; its id is {}",
+        invite.expires, invite.id
+    ));
+    Ok(())
+}
+
+pub(super) async fn invites(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let invites = node.explain(node.client.space_invites(space).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&invites)?);
+    }
+    if invites.is_empty() {
+        output::note("this node has no open invites; `aether space invite` makes one");
+        return Ok(());
+    }
+    let mut table = output::table(&["ID", "ROLE", "EXPIRES"]);
+    table.add_rows(invites.into_iter().map(|invite| [invite.id, invite.role, invite.expires]));
+    Ok(output::line(&table.trim_fmt())?)
+}
