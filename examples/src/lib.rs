@@ -51,6 +51,10 @@ mod sharded_maps {}
 mod services {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/private-spaces.md")]
+mod private_spaces {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/shared-state.md")]
 mod shared_state {}
 

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod index;
+mod notes;
 mod pictures;
 mod poll;
 mod queues;
