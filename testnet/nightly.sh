@@ -18,7 +18,8 @@
 #             and 160 of a ledger's node, one at each step to the disk; and ten minutes of
 #             a group at full load; validators on full disks
 #   spaces    ten simulated years of devices that are killed, and 2,000 real kills; 10,000 histories
-#             of edits, removals and versions; and 200 seeds of chaos with the last release
+#             of edits, removals and versions, and as many of a private space; and 200 seeds of
+#             chaos with the last release
 #   store     300 histories of a key-value store        AETHER_HISTORIES
 #             under faults, with clock jumps if there is faketime; 200 kills of all its members;
 #             100 drills of an operator               AETHER_DRILLS
@@ -39,7 +40,7 @@
 #   compat    programs written for an earlier release, built from the packed libraries and from a
 #             git URL; and its nodes in one mesh with today's    AETHER_OLD names its program
 #   chaos     500 new seeds of settings and faults      AETHER_CHAOS_SEEDS
-#             and 200 of edges whose visitors follow DNS
+#             and 200 of edges whose visitors follow DNS; and 200 of private spaces
 #   upgrade   five nodes go from the last release to today's under load, and one back
 #   packages  the portable program, each package, the image, the Compose file and the chart
 #   api       whether the libraries' public API still has all of the last release's

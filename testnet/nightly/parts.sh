@@ -52,6 +52,8 @@ part_spaces() {
     check kills AETHER_KILLS="$(setting AETHER_KILLS 2000 20)" "${crdt[@]}" --test it -- kills::
     check histories AETHER_SEEDS="$(setting AETHER_SEEDS 10000 100)" "${crdt[@]}" --test sim -- \
         no_remaining_members_edit_is_lost
+    check private AETHER_SEEDS="$(setting AETHER_SEEDS 10000 50)" "${crdt[@]}" --test sim -- \
+        the_expelled_read_nothing_new
     check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
     check rollbacks AETHER_ROLLBACKS="$(size 500 20)" "${crdt[@]}" --test sim -- rollbacks::
     check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many
@@ -156,10 +158,11 @@ part_chaos() {
     full new "$seeds" AETHER_OLD="${given[AETHER_OLD]}" AETHER_PROFILE="${given[AETHER_PROFILE]}" \
         testnet/compat/chaos.sh
     brief first "$seeds" AETHER_CHAOS_SEED=0 lab --nodes 2 --stages chaos
-    check edges chaos_of_edges "$(size 0..200 0..3)"
+    check edges chaos --edges "$(size 0..200 0..3)"
+    check private chaos --spaces --private "$(size 0..200 0..2)"
 }
 
-chaos_of_edges() { "$(testnet/built.sh -p aether-node -p aether-chaos)/aether-chaos" --edges "$@"; }
+chaos() { "$(testnet/built.sh -p aether-node -p aether-chaos)/aether-chaos" "$@"; }
 
 part_upgrade() { check rolling AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/upgrade.sh; }
 

@@ -5,6 +5,7 @@
 
 mod meeting;
 mod notes;
+mod private;
 mod writing;
 
 use std::{
@@ -56,7 +57,7 @@ impl Devices {
             Machine::new(device, old.unwrap_or(&programs.current), sandbox)
         };
         Ok(Self {
-            machines: (0..plan.devices).map(machine).collect::<Result<_>>()?,
+            machines: (0..plan.devices).chain(plan.keeper()).map(machine).collect::<Result<_>>()?,
             dice: Dice::new(!plan.seed),
             plan,
             programs,
@@ -100,6 +101,7 @@ impl Devices {
     fn take_steps(&mut self) -> Result<()> {
         self.found()?;
         for step in self.plan.steps.clone() {
+            self.disturb_keeper()?;
             self.write_everywhere()?;
             note(&format!("== {step:?}"));
             match step {
@@ -113,6 +115,8 @@ impl Devices {
                 Step::ExpelAt(device) => self.expel(device)?,
                 Step::Compact => self.compact()?,
                 Step::Meet => self.meet()?,
+                Step::Relay => self.relay()?,
+                Step::Recover => self.recover()?,
             }
         }
         Ok(())
@@ -123,6 +127,9 @@ impl Devices {
             self.configure(device)?;
             self.wake(device)?;
             note(&format!("node {device} is {}", self.machines[device].peer));
+        }
+        if self.plan.keeper().is_some() {
+            return self.found_private();
         }
         self.must(FOUNDER, &format!("space create {NAME} --access {}", self.plan.access))?;
         let founder = self.machines[FOUNDER].api;
@@ -242,14 +249,19 @@ impl Devices {
 
     /// Runs a command that must succeed.
     fn must(&self, device: usize, line: &str) -> Result<()> {
+        self.output_of(device, line).map(drop)
+    }
+
+    fn output_of(&self, device: usize, line: &str) -> Result<String> {
         let reply = self.machines[device].command(line, PATIENCE)?;
         ensure!(reply.is_ok(), "`aether {line}` at node {device}: {}", reply.errors);
-        Ok(())
+        Ok(reply.output)
     }
 
     /// Compacts the space, unless the founder refuses because it was restored and hasn't synced.
     fn compact(&self) -> Result<()> {
-        match self.must(FOUNDER, &format!("space compact {NAME}")) {
+        let words = if self.plan.keeper().is_some() { private::WORDS } else { "" };
+        match self.must(FOUNDER, &format!("space compact {NAME} {words}")) {
             Err(error) if error.to_string().contains("may run on a restored copy") => Ok(()),
             result => result,
         }

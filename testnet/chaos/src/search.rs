@@ -52,6 +52,9 @@ pub struct Search {
     /// Draw devices that share a space, and sleep, are killed, restored, expelled and upgraded
     #[arg(long, conflicts_with = "drill")]
     spaces: bool,
+    /// With --spaces: a person's private space, which a keeper and the words bring back in the end
+    #[arg(long, requires = "spaces")]
+    private: bool,
     /// Draw the edges of a site, whose visitors follow DNS; needs namespaces, nftables and pebble
     #[arg(long, conflicts_with_all = ["drill", "spaces", "old"])]
     edges: bool,
@@ -106,7 +109,7 @@ impl Search {
         let seeds = self.seeds.iter().cloned().flatten();
         if self.plans {
             seeds.for_each(|seed| match (self.spaces, self.edges) {
-                (true, _) => println!("{}", devices::Plan::draw(seed)),
+                (true, _) => println!("{}", self.devices_plan(seed)),
                 (_, true) => println!("{}", edges::Plan::draw(seed)),
                 _ => println!("{}", self.plan(seed)),
             });
@@ -186,12 +189,16 @@ impl Search {
         });
         let seed = self.seeds[0].start;
         let outcome = match (self.spaces, self.edges) {
-            (true, _) => Devices::new(devices::Plan::draw(seed), programs)?.perform(),
+            (true, _) => Devices::new(self.devices_plan(seed), programs)?.perform(),
             (_, true) => Edges::new(edges::Plan::draw(seed), &programs)?.perform(),
             _ => Run::new(self.plan(seed), programs)?.perform(),
         };
         fs::write(TALLY, serde_json::to_vec(&outcome.tally)?)?;
         Ok(outcome.has_passed)
+    }
+
+    fn devices_plan(&self, seed: u64) -> devices::Plan {
+        if self.private { devices::Plan::draw_private(seed) } else { devices::Plan::draw(seed) }
     }
 
     fn run_apart(&self, seed: u64, programs: &Programs) -> Result<Tally> {
@@ -202,6 +209,7 @@ impl Search {
         words.extend(programs.old.iter().map(|old| format!("--old={}", old.display())));
         words.extend(self.drill.then(|| "--drill".to_owned()));
         words.extend(self.spaces.then(|| "--spaces".to_owned()));
+        words.extend(self.private.then(|| "--private".to_owned()));
         words.extend(self.edges.then(|| "--edges".to_owned()));
 
         let this = env::current_exe()?;

@@ -7,6 +7,7 @@
 //! - **From 64**: 64 writers each put one key at a time and wait for it. *Disk* is the ideal rate
 //!   of 64 writers that share every sync: 64 divided by the median time to sync 4 KiB to a file in
 //!   the same folder, measured in the same run.
+//! - **Private**: both of those in a private space, beside one with granted access.
 //! - **Written**: bytes that the process wrote to disk (`/proc/self/io`) until the node shut down,
 //!   per byte of keys and values.
 //! - **Kept**: disk usage per key in the data folder, excluding the engine's 64 MiB journal. Each
@@ -73,9 +74,11 @@ async fn puts(effort: Effort, report: &mut Report) {
         runs(Subject::Batches, batched),
         runs(Subject::Engine, batched),
         runs(Subject::Single, single),
+        runs(Subject::PrivateBatches, batched),
+        runs(Subject::PrivateSingle, single),
     ];
     interleave(effort.runs, &mut all, report).await;
-    let [batches, engine, single] = &all;
+    let [batches, engine, single, private_batches, private_single] = &all;
     let conditions = format!(
         "{batched} puts of 120 bytes in batches of 1,000 from 8 writers, one process, durable, \
          signed by the node, {}",
@@ -87,11 +90,15 @@ async fn puts(effort: Effort, report: &mut Report) {
     let base = engine.row("engine", "puts-in-batches-beside-engine", &conditions, RATE);
     let aether = batches.row(AETHER, "puts-in-batches-beside-engine", &conditions, RATE);
     compare(report, base, [aether]);
+    let base = batches.row("granted", "private-in-batches", &conditions, RATE);
+    compare(report, base, [private_batches.row(AETHER, "private-in-batches", &conditions, RATE)]);
     let required = Row::new(WORK, "put", "written-per-byte", "bytes/byte", Some(1.0));
     let aether = batches.row(AETHER, "written-per-byte", &conditions, WRITTEN);
     compare(report, Some(required), [aether]);
     let conditions =
         format!("one put of 120 bytes at a time, one process, durable, {}", effort.describe());
+    let base = single.row("granted", "private-from-64", &conditions, RATE);
+    compare(report, base, [private_single.row(AETHER, "private-from-64", &conditions, RATE)]);
     let base = single.row("disk", "puts-from-64", &conditions, DISK);
     let aether = single.row(AETHER, "puts-from-64", &conditions, RATE);
     compare(report, base, [aether]);

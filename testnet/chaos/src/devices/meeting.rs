@@ -20,6 +20,7 @@ impl Devices {
         for device in self.dice.some(usize::MAX, &Vec::from_iter(0..self.plan.devices)) {
             self.wake(device)?;
         }
+        self.wake_keeper()?;
         let expelled = self.promises.expelled();
         // The last release destroys the expelled device's edits that its own were built on.
         for write in self.typed_by_last_release.drain(..).filter(|_| expelled.is_some()) {
@@ -77,7 +78,7 @@ impl Devices {
         agree("texts", views.iter().map(|(device, view)| (*device, format!("{:?}", view.letters))))
     }
 
-    fn check_kept(&self, device: usize) -> Result<View> {
+    pub(super) fn check_kept(&self, device: usize) -> Result<View> {
         let view = notes::read(self.machines[device].api, self.is_current(device))?;
         let mut lacking = self.owed_by(device);
         lacking.retain(|write| match write {

@@ -25,13 +25,18 @@ impl Devices {
     /// Writes at each device that is awake, in any order.
     pub(super) fn write_everywhere(&mut self) -> Result<()> {
         for device in self.dice.some(usize::MAX, &Vec::from_iter(self.awake.clone())) {
-            let letter = Write::Add(Item::Letter(self.next_number()));
-            for write in [letter, self.draw_write(device)] {
-                let answer = notes::write(self.machines[device].api, write);
-                self.on_answer(device, write, answer)?;
-            }
-            thread::sleep(GAP);
+            self.write_at(device)?;
         }
+        Ok(())
+    }
+
+    pub(super) fn write_at(&mut self, device: usize) -> Result<()> {
+        let letter = Write::Add(Item::Letter(self.next_number()));
+        for write in [letter, self.draw_write(device)] {
+            let answer = notes::write(self.machines[device].api, write);
+            self.on_answer(device, write, answer)?;
+        }
+        thread::sleep(GAP);
         Ok(())
     }
 

@@ -14,6 +14,8 @@ pub(crate) const ADMIN: usize = 1;
 /// The writer that is expelled.
 pub(crate) const PHONE: usize = 2;
 
+const PRIVATE: &str = "private";
+
 /// How a device's data is saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Saving {
@@ -47,6 +49,10 @@ pub(crate) enum Step {
     Compact,
     /// All devices wake up, and must agree.
     Meet,
+    /// Each device is on by itself, twice in turn, with only the keeper.
+    Relay,
+    /// All devices are lost, and the words bring the space back from the keeper.
+    Recover,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +81,20 @@ impl Plan {
         };
         planner.life();
         Self { seed, devices, access, released, steps: planner.steps }
+    }
+
+    /// Draws the same life for a private space, which no earlier release has.
+    pub(crate) fn draw_private(seed: u64) -> Self {
+        let mut plan = Self { access: PRIVATE, released: BTreeSet::new(), ..Self::draw(seed) };
+        plan.steps.retain(|step| !matches!(step, Step::Upgrade(_)));
+        plan.steps.extend(seed.is_multiple_of(3).then_some(Step::Relay));
+        plan.steps.extend([Step::Meet, Step::Recover]);
+        plan
+    }
+
+    /// Returns the machine of a private space's keeper, which is none of the devices.
+    pub(crate) fn keeper(&self) -> Option<usize> {
+        (self.access == PRIVATE).then_some(self.devices)
     }
 }
 

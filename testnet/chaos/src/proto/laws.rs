@@ -41,6 +41,7 @@ impl Rule {
     pub(crate) const FORKED_FEED: Self = Self(Law::Same, "a device has signed two histories");
     pub(crate) const UNTOLD: Self = Self(Law::Honest, "an expelled device doesn't say so");
     pub(crate) const REFUSED: Self = Self(Law::Honest, "a member of a space can't write");
+    pub(crate) const LEAKED: Self = Self(Law::Honest, "a keeper has a plaintext");
     const STALE: Self = Self(Law::Honest, "a ready node serves old data");
     const IDLE: Self = Self(Law::Honest, "a ready node doesn't serve");
     pub(crate) const MISSED: Self = Self(Law::Honest, "a node that might be stopped was needed");

@@ -58,6 +58,10 @@ pub enum Subject {
     Engine,
     /// A map of a space, with 64 writers that each make one put at a time.
     Single,
+    /// Like `Batches`, in a private space.
+    PrivateBatches,
+    /// Like `Single`, in a private space.
+    PrivateSingle,
     /// A map whose keys are each overwritten ten times before the space is compacted.
     Kept,
     /// A sync between two replicas.
@@ -100,8 +104,10 @@ impl runs::Sample for Sample {
 /// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     match trial.subject {
-        Subject::Batches => node(trial, 8, BATCH).await,
-        Subject::Single => node(trial, 64, 1).await,
+        Subject::Batches => node(trial, Mode::Granted, 8, BATCH).await,
+        Subject::Single => node(trial, Mode::Granted, 64, 1).await,
+        Subject::PrivateBatches => node(trial, Mode::Private, 8, BATCH).await,
+        Subject::PrivateSingle => node(trial, Mode::Private, 64, 1).await,
         Subject::Kept => footprint(trial).await,
         Subject::Engine => engine(trial),
         Subject::Sync { differences } => sync(trial, differences),
@@ -141,12 +147,12 @@ fn sync_time(folder: &Path) -> anyhow::Result<f64> {
     Ok(all[all.len() / 2].as_secs_f64())
 }
 
-async fn node(trial: &Trial, writers: u64, batch: u64) -> anyhow::Result<Sample> {
+async fn node(trial: &Trial, mode: Mode, writers: u64, batch: u64) -> anyhow::Result<Sample> {
     let folder = tempfile::tempdir_in(".")?;
     let sync_seconds = sync_time(folder.path())?;
     let data = folder.path().join("data");
     let node = Node::builder(Preset::Local).mesh("bench").data(data).spawn().await?;
-    let space = Spaces::open(&node).await?.create("bench").await?;
+    let space = Spaces::open(&node).await?.create_as("bench", mode).await?;
     let map = space.map::<Vec<u8>, Value>("bench");
     let (before, started) = (written()?, now());
     let mut tasks = tokio::task::JoinSet::new();
