@@ -102,8 +102,11 @@ impl Space {
 
     /// Describes the devices that these cards have removed, and that are still members.
     pub(super) async fn lingering(&self, cards: Vec<Card>) -> Result<Vec<String>> {
+        let me = self.node().secret_key().public();
         let all = move |replica: &Replica<_>| {
-            cards.iter().flat_map(|card| lingering(replica.access(), card)).collect()
+            // An expelled node isn't sent the expulsions.
+            let cards = cards.iter().filter(|card| !card.has_removed(&me));
+            cards.flat_map(|card| lingering(replica.access(), card)).collect()
         };
         Ok(self.inspect(all).await?)
     }

@@ -117,7 +117,7 @@ impl Space {
             if all.len() < before {
                 Ok(())
             } else {
-                Err(PeopleError::NotFound(format!("open invite {id:?}")))
+                Err(PeopleError::NotFound(format!("an open invite with the id {id:?}")))
             }
         };
         self.node_people().update_invites(revoke).await
@@ -172,6 +172,14 @@ impl People {
         card: Option<Card>,
     ) -> Result<String> {
         let hash = hash_secret(secret);
+        let open = self.state().invites.get(&hash).copied().filter(|one| one.claimant.is_none());
+        // A member that tries the link, such as the inviter's other device, doesn't use it up.
+        if let Some(invite) = open
+            && let Some(space) = self.open_spaces().await?.remove(&invite.space)
+            && space.role_of(&peer_id(&node)).await > Some(invite.role)
+        {
+            return Ok(space.ticket().await?.to_string());
+        }
         let claim = move |all: &mut Invites| {
             let invite = all.get_mut(&hash).ok_or(PeopleError::Expired)?;
             if *invite.claimant.get_or_insert(node) == node {

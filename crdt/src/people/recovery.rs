@@ -104,6 +104,7 @@ impl People {
 
     /// Makes this node a device of the words' person, and brings back their spaces from a keeper or
     /// another device. `addresses` are needed unless this node is connected to that one's mesh.
+    /// Without them it also recovers from the spaces that this node has imported or joined.
     ///
     /// It waits while entries arrive, and may be called again, also on any other device, to finish
     /// what was left to do. Earlier devices stay until they are [removed](Self::remove).
@@ -116,11 +117,17 @@ impl People {
         let key = words.key();
         let person = key.public();
         self.check_free(person, NodeKind::Device)?;
+        let has_addresses = !addresses.is_empty();
         self.driver.node.dial_all(addresses).await.map_err(|_| OpenError::Closed)?;
         if self.known(&person).is_err() {
             let card = self.with_this_device(Card::blank(person), &key, device_name)?;
-            let found = timeout(PATIENCE, self.find_profile(card)).await;
-            self.adopt(found.map_err(|_| PeopleError::UnknownPerson)??, NodeKind::Device).await?;
+            let profile = match self.profile_from_spaces(&key, card.clone()).await? {
+                Some(profile) if !has_addresses => profile,
+                _ => timeout(PATIENCE, self.find_profile(card))
+                    .await
+                    .map_err(|_| PeopleError::UnknownPerson)??,
+            };
+            self.adopt(profile, NodeKind::Device).await?;
         }
         self.exchange_with_all(person).await?;
         self.own()?;
@@ -133,6 +140,9 @@ impl People {
         nodes.retain(|node| known.profile.card.kind_of(node).is_some());
         let spaces = self.spaces_of(&known).await?;
         let synced = join_all(spaces.iter().map(|space| space.catch_up(&nodes))).await;
+        self.apply_card(&key).await?;
+        // A full keeper, whose copy may be incomplete, shows by refusing what that has written.
+        self.deliver().await?;
         let mut reports = self.apply_card(&key).await?;
         for (space, _) in spaces.iter().zip(synced).filter(|(_, with)| with.is_empty()) {
             if let Some(report) = reports.iter_mut().find(|report| report.id == space.id()) {
@@ -140,6 +150,21 @@ impl People {
             }
         }
         Ok(reports)
+    }
+
+    /// Rebuilds a person's profile from the spaces on this node, if any of them has their card.
+    async fn profile_from_spaces(&self, key: &SecretKey, card: Card) -> Result<Option<Profile>> {
+        let person = card.person();
+        let mut profile = Profile::new(card);
+        for space in self.open_spaces().await?.into_values() {
+            let role = space.inspect(move |replica| replica.access().role_as_person(&person));
+            if role.await?.is_some() && space.genesis().is_private() {
+                space.take_keys_of(key).await?;
+                space.cards(vec![person]).await?.iter().for_each(|card| profile.card.merge(card));
+                profile.list(self.driver.node.secret_key(), space.genesis());
+            }
+        }
+        Ok(Some(profile).filter(|profile| !profile.card.name().is_empty()))
     }
 
     /// Asks the members of the mesh until one has the profile of a card's person.
@@ -218,20 +243,25 @@ impl People {
 }
 
 const NOT_HERE: &str = "closed or deleted on this device: repeat this on one that has the space";
-const NOT_SYNCED: &str =
-    "none of the person's nodes has sent it in full: start one, and repeat this";
+const NOT_SYNCED: &str = "later writes may be missing, since none of the person's nodes has synced \
+    it: if one is left, start it and repeat this";
 const NO_ROLE: &str = "this device has no role yet: it gets one when an admin's node connects";
 
 impl Space {
+    async fn take_keys_of(&self, person: &SecretKey) -> Result<()> {
+        let person = person.clone();
+        self.write(move |replica, now, token| replica.take_keys_of(now, token, &person)).await?;
+        self.unlocked().await;
+        Ok(())
+    }
+
     /// Returns what is left to do, and whom removed devices have let in.
     async fn apply_card(
         &self,
         key: &SecretKey,
         card: &Card,
     ) -> Result<(Option<String>, Vec<Participant>)> {
-        let recipient = key.clone();
-        self.write(move |replica, now, token| replica.take_keys_of(now, token, &recipient)).await?;
-        self.unlocked().await;
+        self.take_keys_of(key).await?;
         let was_empty = self.inspect(|replica| replica.access().is_empty()).await?;
         if self.genesis().is_owner(&card.person()) {
             self.reclaim(key, card).await?;

@@ -44,7 +44,7 @@ pub fn open<'a>(start: &'a mut Startup<'_>) -> Opening<'a, Spaces> {
         {
             spaces.people().set_keeper_quota(bytes).await?;
         }
-        start.add(people::PeopleFeature { people: spaces.people() });
+        start.add(people::PeopleFeature { people: spaces.people(), node: start.node.clone() });
         start.add(pmaps::PmapsFeature::new(&spaces));
         Ok(spaces)
     })

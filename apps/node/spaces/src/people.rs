@@ -6,6 +6,7 @@ pub mod config;
 mod routes;
 
 use aether_crdt::{NodeKind, People};
+use aether_mesh::Node;
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     feature::Feature,
@@ -18,6 +19,7 @@ type Api = server::Api<PeopleFeature>;
 
 pub(crate) struct PeopleFeature {
     pub(crate) people: People,
+    pub(crate) node: Node,
 }
 
 impl Feature for PeopleFeature {
@@ -26,14 +28,31 @@ impl Feature for PeopleFeature {
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
-        let warnings = self.people.warnings();
-        let mut all: Vec<_> = warnings.iter().map(|says| problem("person", says, None)).collect();
-        if let Some(person) = self.people.me().filter(|person| !person.spaces.is_empty())
-            && !person.nodes.iter().any(|node| node.kind == NodeKind::Keeper && !node.is_removed)
-        {
-            let says = "there is no keeper, so the words recover nothing once all devices are lost";
-            all.push(info("person", says, Some("add one: see `aether person link --keeper`")));
+        async {
+            let warnings = self.people.warnings();
+            let mut all: Vec<_> =
+                warnings.iter().map(|says| problem("person", says, None)).collect();
+            all.extend(self.check_keepers().await);
+            limited(all, "aether person show")
         }
-        async { limited(all, "aether person show") }.boxed()
+        .boxed()
+    }
+}
+
+impl PeopleFeature {
+    /// Says so if the words wouldn't bring back what this device writes now.
+    async fn check_keepers(&self) -> Option<Finding> {
+        let mut keepers = self.people.me().filter(|person| !person.spaces.is_empty())?.nodes;
+        keepers.retain(|node| node.kind == NodeKind::Keeper && !node.is_removed);
+        if keepers.is_empty() {
+            let says = "there is no keeper, so the words recover nothing once all devices are lost";
+            return Some(info("person", says, Some("add one: see `aether person link --keeper`")));
+        }
+        let members = self.node.members().await.ok()?;
+        let is_kept =
+            members.iter().any(|member| keepers.iter().any(|one| one.peer == member.peer));
+        let says = "no keeper is connected, so new writes exist only on devices";
+        let advice = "start it or, if it has lost its data, remove it and link it again";
+        (!is_kept).then(|| problem("person", says, Some(advice)))
     }
 }

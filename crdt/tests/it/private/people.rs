@@ -169,3 +169,21 @@ async fn an_admin_that_is_behind_expels_a_lost_device_only_after_it_has_caught_u
     until_role(&space, laptop.id(), None).await;
     read(&space, "last words").await;
 }
+
+#[tokio::test]
+async fn the_words_open_an_export_without_any_other_node() {
+    let (laptop, words) = person("Ada").await;
+    let diary = laptop.create("diary").await;
+    write(&diary, "first").await;
+    let path = laptop.data.path().join("diary.space");
+    diary.export(std::fs::File::create(&path).unwrap(), |_| {}).await.unwrap();
+    laptop.node.shutdown().await;
+
+    let new = Device::new().await;
+    new.spaces.import(std::fs::File::open(&path).unwrap()).await.unwrap();
+    let diary = new.space("diary").await;
+    assert!(!has(&diary, "first"));
+    new.people.recover(&words, "new", Vec::new()).await.unwrap();
+    assert!(has(&diary, "first"));
+    write(&diary, "second").await;
+}

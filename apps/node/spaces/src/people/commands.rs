@@ -176,7 +176,7 @@ fn print_reports(common: &Common, done: &str, reports: &[SpaceReport]) -> anyhow
         output::line(&sanitize(&format!("{name}: {}", problem.as_deref().unwrap_or(done))))?;
         if !admitted.is_empty() {
             output::note(
-                "A removed device let these in. If you didn't, `aether space expel` them:",
+                "Devices that are now removed let these in. If you didn't, `aether space expel` them:",
             );
             output::note(&members::table(admitted));
         }
@@ -205,6 +205,12 @@ async fn show(common: &Common, node: &Connected, person: &types::Person) -> anyh
         table.add_row(["space", &sanitize(&space.name), state, &space.id]);
     }
     output::line(&table.trim_fmt())?;
+    for space in &person.spaces {
+        let standing = node.client.space_standing(&space.id).await;
+        for problem in standing.iter().flat_map(|standing| &standing.problems) {
+            output::note(&sanitize(&format!("{}: {}", space.name, problem.message)));
+        }
+    }
     note_addresses(person);
     note_unowned(node, person).await
 }

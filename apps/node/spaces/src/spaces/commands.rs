@@ -143,10 +143,11 @@ async fn expects_more(node: &Connected, space: &types::Space) -> bool {
     sync.warnings.is_empty() && sync.peers.iter().any(|peer| peer.is_ahead || peer.awaits_reply)
 }
 
-/// Says so if a list may lack what the node can't decrypt.
+/// Says so if a list may lack what the node can't read.
 pub(crate) async fn note_unread(node: &Connected, space: &str) {
     let problems = node.client.space_standing(space).await.map(|standing| standing.problems);
-    for problem in problems.iter().flatten().filter(|of| ["keeper", "locked"].contains(&&*of.kind))
+    for problem in
+        problems.iter().flatten().filter(|of| ["keeper", "locked", "no_role"].contains(&&*of.kind))
     {
         output::note(&output::sanitize(&problem.message));
     }

@@ -98,7 +98,10 @@ impl Gaps {
 
     /// Returns the feeds whose entries the peer keeps rejecting.
     pub(super) fn rejected(&self) -> impl Iterator<Item = (&FeedId, Reason)> {
-        let repeated = self.feeds.iter().filter(|(_, gap)| gap.sightings > MIN_SIGHTINGS);
+        // Other reasons may pass as further entries arrive.
+        let is_final =
+            |gap: &Gap| gap.sightings > MIN_SIGHTINGS || gap.rejection == Some(Reason::Quota);
+        let repeated = self.feeds.iter().filter(move |(_, gap)| is_final(gap));
         repeated.filter_map(|(feed, gap)| Some((feed, gap.rejection?)))
     }
 
