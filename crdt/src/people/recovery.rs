@@ -82,9 +82,12 @@ impl People {
         let owned: Vec<_> = owned.iter().map(|space| space.with_owner(key.clone())).collect();
         // Where this fails, the report says that the device still reads.
         join_all(owned.iter().map(|space| space.expel_now(lost))).await;
-        let reports = self.apply_card(&key).await?;
+        let mut reports = self.apply_card(&key).await?;
         self.exchange_with_all(person).await?;
-        self.deliver().await?;
+        let late = self.deliver().await?;
+        for report in reports.iter_mut().filter(|report| late.contains(&report.id)) {
+            report.problem.get_or_insert_with(|| NOT_DELIVERED.to_owned());
+        }
         Ok(reports)
     }
 
@@ -202,15 +205,18 @@ impl People {
         Ok(open.filter(|space| known.profile.has(&space.id())).collect())
     }
 
-    /// Gives the person's running nodes some time to take this node's writes.
-    async fn deliver(&self) -> Result<()> {
+    /// Gives the person's running nodes some time to take this node's writes. Returns the spaces
+    /// in which they didn't. Those writes are sent later.
+    async fn deliver(&self) -> Result<Vec<SpaceId>> {
         let known = self.own()?;
-        if self.online().await?.iter().any(|node| known.profile.card.kind_of(node).is_some()) {
-            let spaces = self.spaces_of(&known).await?;
-            // What doesn't arrive in time is sent later.
-            let _ = timeout(PATIENCE, join_all(spaces.iter().map(Space::synced))).await;
+        if self.online().await?.iter().all(|node| known.profile.card.kind_of(node).is_none()) {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let deliver = |space: Space| async move {
+            (timeout(PATIENCE, space.synced()).await != Ok(Ok(()))).then(|| space.id())
+        };
+        let late = join_all(self.spaces_of(&known).await?.into_iter().map(deliver)).await;
+        Ok(late.into_iter().flatten().collect())
     }
 
     /// Admits the person's nodes to the spaces that they own. It waits for no other node.
@@ -245,6 +251,8 @@ impl People {
 const NOT_HERE: &str = "closed or deleted on this device: repeat this on one that has the space";
 const NOT_SYNCED: &str = "later writes may be missing, since none of the person's nodes has synced \
     it: if one is left, start it and repeat this";
+const NOT_DELIVERED: &str = "the person's other nodes haven't taken the removal yet: check this \
+    device's clock, and keep it running";
 const NO_ROLE: &str = "this device has no role yet: it gets one when an admin's node connects";
 
 impl Space {

@@ -187,3 +187,16 @@ async fn the_words_open_an_export_without_any_other_node() {
     assert!(has(&diary, "first"));
     write(&diary, "second").await;
 }
+
+#[tokio::test]
+async fn a_devices_writes_are_not_synced_until_its_keeper_has_them() {
+    let (laptop, words) = person("Ada").await;
+    let diary = laptop.create("diary").await;
+    let keeper = laptop.link(&words, NodeKind::Keeper, "server").await.stop().await;
+    write(&diary, "late").await;
+    let friend = Device::new().await;
+    read(&friend.invited(&diary, Role::Reader).await, "late").await;
+    assert!(tokio::time::timeout(Duration::from_secs(2), diary.synced()).await.is_err());
+    let _keeper = Device::start(keeper, Some(&laptop)).await;
+    deliver(&diary, 2).await;
+}

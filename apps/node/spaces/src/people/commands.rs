@@ -6,7 +6,7 @@ use aether_node_frame::terminal::{
     output::{self, sanitize},
     read_ticket,
 };
-use anyhow::bail;
+use anyhow::{bail, ensure};
 
 use super::cli::{JoinArgs, Keeper, NodeArgs, Person};
 use crate::spaces::{
@@ -162,6 +162,9 @@ async fn remove(
             ));
         }
     }
+    let is_owned = |id| person.spaces.iter().any(|space| space.id == id && space.is_owned);
+    let is_done = reports.into_iter().all(|of| of.problem.is_none() || !is_owned(of.id));
+    ensure!(is_done || force, "the removal is not finished: mend the above, and repeat it");
     Ok(())
 }
 

@@ -68,6 +68,16 @@ impl Access {
         highest == Some(None) && !self.genesis.is_owner(member)
     }
 
+    /// Returns the keepers of the person whose device a member is.
+    pub(crate) fn keepers_of(&self, device: &PublicKey) -> BTreeSet<PublicKey> {
+        let Some(person) = self.grants(device).find_map(|grant| grant.role.and(grant.person))
+        else {
+            return BTreeSet::new();
+        };
+        let nodes = self.delegations().filter(|(_, grant)| grant.person == Some(person));
+        nodes.map(|(node, _)| node).filter(|node| self.is_keeper(node)).collect()
+    }
+
     /// Returns the role that a key has in its own right, and so can pass on to its devices.
     pub fn role_as_person(&self, person: &PublicKey) -> Option<Role> {
         if self.genesis.is_owner(person) {

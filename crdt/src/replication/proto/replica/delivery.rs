@@ -17,6 +17,9 @@ pub struct Delivery {
     /// The last due entry of each feed that ends in postdated ones.
     due: BTreeMap<FeedId, u64>,
     holders: BTreeSet<PublicKey>,
+    /// The keepers of this node's person, of which one must be among the holders. A recovery has
+    /// only what they have, and removing this device then voids the rest.
+    keepers: BTreeSet<PublicKey>,
 }
 
 /// Why waiting for other nodes to hold this node's writes has failed.
@@ -72,7 +75,7 @@ impl<B: Base> Replica<B> {
             self.schedule_announce(now);
         }
         let due = self.due_tops(now).map_err(|_| SyncError::Unwritten)?;
-        Ok(Delivery { tops, due, holders: BTreeSet::new() })
+        Ok(Delivery { tops, due, holders: BTreeSet::new(), keepers: self.access.keepers_of(&me) })
     }
 
     /// Whether this many peers have confirmed syncing the tracked writes, or there are none. Only
@@ -101,7 +104,10 @@ impl<B: Base> Replica<B> {
                 return Err(SyncError::Postdated);
             }
         }
-        Ok(delivery.tops.is_empty() || delivery.holders.len() >= nodes)
+        delivery.keepers.retain(|keeper| self.access.is_keeper(keeper));
+        let Delivery { tops, holders, keepers, .. } = delivery;
+        let is_kept = keepers.is_empty() || !keepers.is_disjoint(holders);
+        Ok(tops.is_empty() || nodes == 0 || (holders.len() >= nodes && is_kept))
     }
 
     fn check_deliverable(&self) -> Result<(), SyncError> {

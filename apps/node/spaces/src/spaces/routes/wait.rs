@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aether_crdt::{Space, SyncError};
+use aether_mesh::identity::peer_id;
 use aether_node_api::{errors::error_chain, problem::Problem};
 use axum::{
     extract::{Path, Query, State},
@@ -95,6 +96,13 @@ async fn obstacles(space: &Space, nodes: usize) -> Result<String, Problem> {
     let readers = peers.iter().filter(|peer| peer.may_read).count();
     if readers < nodes {
         all.push(format!("it is connected to {readers} of the space's members, so start another"));
+    }
+    let people = space.people().await.map_err(open_problem)?;
+    for keeper in people.iter().filter(|one| one.is_keeper) {
+        if peers.iter().all(|peer| peer_id(&peer.key) != keeper.peer) {
+            let name = keeper.name.clone().unwrap_or_else(|| keeper.peer.to_string());
+            all.push(format!("the keeper {name} is not connected"));
+        }
     }
     if all.is_empty() {
         all.push("wait longer, or see `aether space show` on the other members".to_owned());
