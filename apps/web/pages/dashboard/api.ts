@@ -5,6 +5,7 @@ const TOKEN = "aether token";
 /** Longer than the node itself waits for a majority, so that its own error is shown. */
 const PATIENCE_MS = 12_000;
 const ACTION_PATIENCE_MS = 60_000;
+const SYNC_PATIENCE_MS = 3_600_000;
 const RETRY_MS = 1000;
 
 /** An error response from the node. */
@@ -45,16 +46,36 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   return answer.json();
 }
 
-/** Posts a text, an object as JSON, or nothing. Returns the answer, if it has a body. */
-export async function post<T>(path: string, value?: string | object): Promise<T> {
-  const content =
-    typeof value === "object"
-      ? { body: JSON.stringify(value), headers: { "content-type": "application/json" } }
-      : { body: value };
-  const signal = AbortSignal.timeout(ACTION_PATIENCE_MS);
-  const text = await (await ask(path, { method: "POST", signal, ...content })).text();
-  return text ? JSON.parse(text) : (undefined as T);
+interface Options {
+  /** Recovery words. They go in a header, since URLs end up in logs. */
+  words?: string;
+  /** Whether the node syncs spaces before it answers. */
+  isSlow?: boolean;
 }
+
+function wordsHeader(words: string) {
+  // `fetch` fails on other characters as if the node were gone.
+  if (/[^\s -~]/.test(words)) throw new Error("Recovery words have only the letters a to z.");
+  return words.trim().replace(/\s+/g, " ");
+}
+
+async function send<T>(method: string, path: string, value?: string | object, options?: Options) {
+  const headers: Record<string, string> = {};
+  if (typeof value === "object") headers["content-type"] = "application/json";
+  if (options?.words) headers["aether-words"] = wordsHeader(options.words);
+  const body = typeof value === "object" ? JSON.stringify(value) : value;
+  const signal = AbortSignal.timeout(options?.isSlow ? SYNC_PATIENCE_MS : ACTION_PATIENCE_MS);
+  const text = await (await ask(path, { method, signal, headers, body })).text();
+  return (text ? JSON.parse(text) : undefined) as T;
+}
+
+/** Posts a text, an object as JSON, or nothing. Returns the answer, if it has a body. */
+export const post = <T>(path: string, value?: string | object, options?: Options) =>
+  send<T>("POST", path, value, options);
+
+/** Deletes what a path names. Returns the answer, if it has a body. */
+export const remove = <T>(path: string, options?: Options) =>
+  send<T>("DELETE", path, undefined, options);
 
 /** Resolves after a time, or as soon as the signal aborts. */
 export const sleep = (ms: number, signal: AbortSignal) =>

@@ -3,6 +3,7 @@
 import "uplot/dist/uPlot.min.css";
 import "./style.css";
 import "./mesh/style.css";
+import "./features/people/style.css";
 
 import { render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -12,6 +13,7 @@ import { Apps } from "./features/apps.js";
 import { Charts, OwnCharts } from "./features/charts.js";
 import { Groups } from "./features/groups.js";
 import { Jobs, OneJob } from "./features/jobs.js";
+import { People } from "./features/people.js";
 import { Queues } from "./features/queues.js";
 import { Services } from "./features/services.js";
 import { Sites } from "./features/sites.js";
@@ -32,6 +34,7 @@ const MENU = [
   "Topics",
   "Services",
   "Spaces",
+  "People",
   "Groups",
   "Stores",
   "Queues",
@@ -55,6 +58,8 @@ function page([section, name, ...rest]: string[]) {
       return <Services />;
     case "spaces":
       return name ? <OneSpace id={name} /> : <Spaces />;
+    case "people":
+      return <People />;
     case "groups":
       return <Groups chosen={name} />;
     case "stores":

@@ -2,18 +2,23 @@
 
 import { route } from "../api.js";
 import { type Maybe, NONE, count, grouped, plural, shortId, sum } from "../format.js";
-import { NodeLink, NodeList } from "../mesh/context.js";
+import { NodeList } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
 import { Empty } from "../parts/actions.js";
-import { Facts, Mark, Title } from "../parts/marks.js";
-import { Panel } from "../parts/panel.js";
+import { Mark, Title } from "../parts/marks.js";
 import { Table } from "../parts/table.js";
 import { useSource } from "../source.js";
+import { Access, AccessOf } from "./spaces/access.js";
+import { CreateSpace, JoinSpace } from "./spaces/adding.js";
+import { Contents, KeptContents } from "./spaces/contents.js";
+import { Invites } from "./spaces/invites.js";
+import { Members } from "./spaces/members.js";
+import { Author, Participants, type SpacePeople, isAdmin } from "./spaces/participants.js";
 
 interface Space {
   id: string;
   name: string;
-  status: { entries: number; digest: string; warnings?: string[] };
+  status: { entries: number; digest: string; role?: string; warnings?: string[] };
 }
 
 interface Tip {
@@ -77,6 +82,7 @@ export function Spaces() {
                 ([, [one]]) => one && <a href={route`#/spaces/${one.id}`}>{one.name}</a>,
                 "text",
               ],
+              ["Access", ([, some]) => <AccessOf replicas={some} />],
               ["Replicas", ([, some]) => <NodeList peers={some.map(({ from }) => from)} />, "text"],
               [
                 "Entries",
@@ -96,6 +102,10 @@ export function Spaces() {
           />
         )}
       </MeshPanel>
+      <div class="halves">
+        <CreateSpace />
+        <JoinSpace />
+      </div>
     </>
   );
 }
@@ -151,7 +161,7 @@ function Lacks({ replica, gaps }: { replica: Replica; gaps: Gap[] }) {
           <Mark tone="warn">
             {gap.first === gap.last ? `entry ${gap.last}` : `entries ${gap.first} to ${gap.last}`}
           </Mark>{" "}
-          of <NodeLink peer={gap.author} />: {reasonOf(replica, gap)}
+          of <Author peer={gap.author} />: {reasonOf(replica, gap)}
         </div>
       ))}
       {gaps.length > MAX_GAPS && (
@@ -171,6 +181,8 @@ function Lacks({ replica, gaps }: { replica: Replica; gaps: Gap[] }) {
 
 export function OneSpace({ id }: { id: string }) {
   const own = useSource<Space>(route`spaces/${id}`, { isOptional: true });
+  const people = useSource<SpacePeople>(route`spaces/${id}/people`, { isOptional: true });
+  const role = own.value?.status.role;
   const rows = (body: Sync) => [
     {
       ...body,
@@ -180,8 +192,11 @@ export function OneSpace({ id }: { id: string }) {
     },
   ];
   return (
-    <>
-      <Title under="Spaces">{own.value?.name ?? shortId(id)}</Title>
+    <Participants.Provider value={people.value?.people ?? []}>
+      <Title under="Spaces">
+        <bdi>{own.value?.name ?? shortId(id)}</bdi>{" "}
+        {people.value && <Access mode={people.value.access} />}
+      </Title>
       <MeshPanel
         title="Replicas"
         about="Nodes answer at different moments, so while people write, some always lack the newest entries."
@@ -194,7 +209,7 @@ export function OneSpace({ id }: { id: string }) {
             id={({ replica }) => replica.from}
             empty="No node has this space."
             columns={[
-              ["Node", ({ replica }) => <NodeLink peer={replica.from} />],
+              ["Node", ({ replica }) => <Author peer={replica.from} />, "text"],
               ["Role", ({ replica }) => replica.role ?? NONE],
               ["Peers", ({ replica }) => count(replica.peers.length), "number"],
               ["Entries", ({ replica }) => count(sum(replica.tips, (tip) => tip.number)), "number"],
@@ -204,8 +219,10 @@ export function OneSpace({ id }: { id: string }) {
         )}
       </MeshPanel>
       <Problems id={id} />
-      {own.value && <Contents id={id} />}
-    </>
+      {own.value && (role === "keeper" ? <KeptContents /> : <Contents id={id} />)}
+      {own.value && <Members id={id} ownRole={role} source={people} />}
+      {isAdmin(role) && <Invites id={id} isOwner={role === "owner"} />}
+    </Participants.Provider>
   );
 }
 
@@ -221,7 +238,7 @@ const Problems = ({ id }: { id: string }) => (
         id={({ from, message }) => `${from} ${message}`}
         empty="No node reports a problem."
         columns={[
-          ["Node", ({ from }) => <NodeLink peer={from} />],
+          ["Node", ({ from }) => <Author peer={from} />, "text"],
           [
             "Kind",
             ({ kind, is_warning }) => (
@@ -233,15 +250,4 @@ const Problems = ({ id }: { id: string }) => (
       />
     )}
   </MeshPanel>
-);
-
-const Contents = ({ id }: { id: string }) => (
-  <Panel
-    title="Contents on this node"
-    source={useSource<{ maps: string[]; documents: string[] }>(route`spaces/${id}/contents`)}
-  >
-    {({ maps, documents }) => (
-      <Facts of={{ Maps: maps.join(", ") || NONE, Documents: documents.join(", ") || NONE }} />
-    )}
-  </Panel>
 );

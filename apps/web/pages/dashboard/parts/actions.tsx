@@ -60,15 +60,16 @@ export function useAction() {
   return { run, outcome };
 }
 
-/** A form of one line. `submit` gets its fields by name. */
+/** A form of one line. `submit` gets its fields by name, and a function that empties them. */
 export function Form(props: {
-  submit: (fields: Record<string, string>) => void;
+  submit: (fields: Record<string, string>, clear: () => void) => void;
   children: ComponentChildren;
 }) {
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
-    const data = new FormData(event.currentTarget as HTMLFormElement, event.submitter);
-    props.submit(Object.fromEntries(data) as Record<string, string>);
+    const form = event.currentTarget as HTMLFormElement;
+    const data = new FormData(form, event.submitter);
+    props.submit(Object.fromEntries(data) as Record<string, string>, () => form.reset());
   };
   return (
     <form class="tools" onSubmit={submit} autocomplete="off">

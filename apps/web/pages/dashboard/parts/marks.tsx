@@ -5,7 +5,7 @@ import type { ComponentChildren } from "preact";
 export type Tone = "good" | "warn" | "bad" | "accent" | "plain";
 
 const STATES: Record<Tone, string> = {
-  good: "live healthy current serving ready succeeded",
+  good: "live online healthy current serving ready succeeded",
   warn: "suspect stale silent degraded behind joining draining waiting failing",
   bad: "dead down unavailable stopped no_leader disk_full no_copy failed unable",
   accent: "running leader",

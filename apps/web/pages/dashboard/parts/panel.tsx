@@ -47,6 +47,17 @@ export function Panel<T>(props: Content<T> & { title: string; about?: ComponentC
   );
 }
 
+/** A card that shows no route, such as one with a form. */
+export const Card = (props: { title: string; about?: string; children: ComponentChildren }) => (
+  <section class="card" aria-label={props.title}>
+    <div class="head">
+      <h2>{props.title}</h2>
+    </div>
+    {props.about && <p class="soft">{props.about}</p>}
+    {props.children}
+  </section>
+);
+
 export const RouteLink = ({ path }: { path: string }) => (
   <a class="route" href={`v1/${path}`} title={`GET /v1/${path}`} aria-label={`GET /v1/${path}`}>
     JSON
