@@ -1,59 +1,81 @@
-// The service worker that lets an app open while its node is away. The node is always asked first,
-// so a page is never older than what the node serves.
+// The service worker that lets an app open, with its users' files, while its node is away.
 
-/** How long the node may take before the copy is used. */
-const PATIENCE_MS = 3000;
+import type { WorkerMessage } from "../src/page/worker.js";
+import { noteLatest, notePage, serveFrom, servePage, servePart } from "./worker/app.js";
+import { dropUserFile, isUserFile, serveUserFile, wouldRun } from "./worker/files.js";
+import { ask } from "./worker/link.js";
+import { CLIENT, serveLoose } from "./worker/loose.js";
+import { pin, versionOf } from "./worker/pins.js";
+import { synchronize } from "./worker/releases.js";
+import { finish, worker, type FetchEvent, type WorkerEvent } from "./worker/scope.js";
 
-// The types of workers can't be loaded beside those of pages.
-interface WorkerEvent extends MessageEvent<string[]> {
-  request: Request;
-  respondWith(response: Promise<Response>): void;
-  waitUntil(work: Promise<unknown>): void;
-}
-const worker = self as unknown as {
-  addEventListener(type: string, listener: (event: WorkerEvent) => void): void;
-  clients: { claim(): Promise<void> };
-  skipWaiting(): Promise<void>;
-};
-
-function isKept(address: string): boolean {
-  const { origin, pathname } = new URL(address);
-  return origin === location.origin && !/^\/_aether\/(?!client\.js)/.test(pathname);
+interface PageEvent extends WorkerEvent {
+  data: WorkerMessage;
+  source: { id: string };
+  ports: MessagePort[];
 }
 
-/** Fetches a file, and keeps a copy. A refusal, as of a revoked invite, removes the copy. */
-async function refresh(url: string, headers?: Headers): Promise<Response> {
-  const response = await fetch(url, { headers, redirect: "manual" });
-  const copies = await caches.open("aether");
-  const key = withoutQuery(url);
-  if (response.status === 200) await copies.put(key, response.clone()).catch(console.warn);
-  if (response.status === 403 || response.status === 404) await copies.delete(key);
-  return response;
-}
+const isAppFile = ({ pathname }: URL) => !/^\/(_aether\/|health$)/.test(pathname);
 
-const withoutQuery = (url: string) => new URL(new URL(url, location.href).pathname, location.href);
-
-async function answer({ url, mode }: Request, fresh: Promise<Response>): Promise<Response> {
-  const late = new Promise<undefined>((resolve) => setTimeout(resolve, PATIENCE_MS));
-  const response = await Promise.race([fresh.catch(() => undefined), late]);
-  if (response && response.status < 500) return response;
-  const find = (url: string) => caches.match(withoutQuery(url), { ignoreVary: true });
-  return (await find(url)) ?? (mode === "navigate" ? await find("/") : undefined) ?? fresh;
-}
-
-worker.addEventListener("install", (event) => {
-  event.waitUntil(refresh("/").then(() => worker.skipWaiting()));
-});
-worker.addEventListener("activate", (event) => event.waitUntil(worker.clients.claim()));
-worker.addEventListener("message", (event) => {
-  event.waitUntil(Promise.allSettled(event.data.filter(isKept).map((url) => refresh(url))));
-});
-worker.addEventListener("fetch", (event) => {
-  const { method, url, headers, mode, destination } = event.request;
+/** Returns the answer to a request, or nothing if the browser is to make the request itself. */
+function route(event: FetchEvent): Promise<Response> | Response | undefined {
+  const { request } = event;
+  const url = new URL(request.url);
+  const isNavigation = request.mode === "navigate";
+  if (url.origin !== location.origin) return;
   // A frame may be another origin's, which the node can't tell once the worker asks for it.
-  if (mode === "navigate" && destination !== "document") return;
-  if (method !== "GET" || headers.has("range") || !isKept(url)) return;
-  const fresh = refresh(url, headers);
-  event.waitUntil(Promise.allSettled([fresh]));
-  event.respondWith(answer(event.request, fresh));
+  if (isNavigation && request.destination !== "document") return;
+  if (isUserFile(url)) {
+    if (wouldRun(request)) return Response.error();
+    // The package reads and writes this way, and sees to the copies itself.
+    if (request.cache === "no-store" && !request.destination) return;
+    if (["PUT", "DELETE"].includes(request.method)) finish(event, dropUserFile(request));
+    if (request.method !== "GET" || url.searchParams.has("id")) return;
+    return serveUserFile(event, request);
+  }
+  if (request.method !== "GET") return;
+  if (url.pathname === CLIENT) return serveLoose(event, request);
+  if (isAppFile(url)) return isNavigation ? servePage(event) : servePart(event);
+}
+
+let firstStoring: Promise<void> | undefined;
+
+/** Stores what a page has loaded before the worker could see it. */
+async function catchUp(event: PageEvent, addresses: string[]): Promise<void> {
+  await (firstStoring ??= ask("/").then((page) => notePage("/", page))).catch(() => {});
+  const version = await versionOf(event.source.id);
+  const load = async (url: URL) => {
+    if (url.origin !== location.origin || url.searchParams.has("id")) return;
+    if (isUserFile(url)) return serveUserFile(event, new Request(url));
+    if (url.pathname === CLIENT) return serveLoose(event, new Request(url));
+    if (isAppFile(url)) return serveFrom(event, new Request(url), version);
+  };
+  await Promise.allSettled(
+    addresses.map(async (url) => (await load(new URL(url)))?.body?.cancel()),
+  );
+}
+
+async function hear(event: PageEvent): Promise<unknown> {
+  const { data, source } = event;
+  if (Array.isArray(data)) return catchUp(event, data);
+  if (data.kind === "store") return synchronize();
+  noteLatest(data.latest);
+  const version = (await versionOf(source.id)) ?? data.version;
+  if (version) finish(event, pin(source.id, version, "open"));
+  return version;
+}
+
+worker.addEventListener("install", (event) => event.waitUntil(worker.skipWaiting()));
+worker.addEventListener("activate", (event) => {
+  event.waitUntil(worker.clients.claim());
+  // Pages wait for the activation, so that must not wait for a download.
+  synchronize().catch(() => {});
+});
+worker.addEventListener("message", (event: PageEvent) => {
+  const answer = (result?: unknown) => event.ports[0]?.postMessage(result);
+  event.waitUntil(hear(event).then(answer, () => answer()));
+});
+worker.addEventListener("fetch", (event: FetchEvent) => {
+  const response = route(event);
+  if (response) event.respondWith(response);
 });

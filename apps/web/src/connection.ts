@@ -1,12 +1,15 @@
 // The one WebSocket of a page. It connects again after each break, and resumes all watches.
 
-import { live, type Stop } from "./live.js";
+import { live, when, type Stop } from "./live.js";
+import { MAX_PATIENCE_MS, detectSilence, type Silence } from "./silence.js";
 import { NodeError, type Routes, type Session, type Watcher } from "./types.js";
-import { fromBase64, sleep, toBase64 } from "./util.js";
+import { fromBase64, sleep, toBase64, within } from "./util.js";
 
 /** The node's heartbeat comes every ten seconds. */
 const SILENCE_MS = 35_000;
 const RETRY_MS = 500;
+/** How many short connections in a row are followed by the next without a pause. */
+const MAX_PROMPT_RETRIES = 10;
 const MAX_MESSAGE_BYTES = 6 << 20;
 
 /** How to reach an app's origin. */
@@ -27,10 +30,29 @@ interface Message {
   cursor?: string | null;
 }
 
+export type Connection = Required<Routes> & Pick<Silence, "expectAnswer"> & Pick<Owner, "patience">;
+
+/** What a connection needs from its owner. */
+export interface Owner {
+  wants: Record<string, boolean>;
+  closed: AbortSignal;
+  /** Returns after how many milliseconds without an answer the link counts as silent. */
+  patience(this: void): number;
+  /** Told of each new session, and of how many milliseconds its socket took to open. */
+  connected(session: Session, handshake: number): void;
+  /** Told of each break, and of each attempt that fails. */
+  failed(this: void, error: NodeError): void;
+}
+
 /** Makes an HTTP request below `/_aether/`. */
-export async function request(at: Endpoint, path: string, init?: RequestInit): Promise<Response> {
-  const url = `${at.url}/_aether/${path}`;
-  const answer = await fetch(url, { headers: at.headers, ...init }).catch(() => {
+export function request(at: Endpoint, path: string, init?: RequestInit): Promise<Response> {
+  const headers = { ...at.headers, ...init?.headers };
+  return accepted(at, fetch(`${at.url}/_aether/${path}`, { ...init, headers }));
+}
+
+/** Returns a successful response, and turns any other outcome into a `NodeError`. */
+export async function accepted(at: Endpoint, response: Promise<Response>): Promise<Response> {
+  const answer = await response.catch(() => {
     throw new NodeError(0, `no node answers at ${at.url}: start it with \`aether run\``);
   });
   if (answer.ok) return answer;
@@ -40,14 +62,12 @@ export async function request(at: Endpoint, path: string, init?: RequestInit): P
 const failure = ({ status = 0, body }: Message) =>
   new NodeError(status, body?.detail ?? "no connection to the node");
 
-/** Keeps a socket open until `closed`. `report` is told the outcome of each attempt. */
-export function openConnection(
-  at: Endpoint,
-  wants: Record<string, boolean>,
-  closed: AbortSignal,
-  report: (outcome: Session | NodeError) => void,
-): Routes {
+/** Keeps a socket open until its owner is closed. */
+export function openConnection(at: Endpoint, owner: Owner): Connection {
+  const { wants, closed } = owner;
   const [online, setOnline] = live(false);
+  const [isConnecting, setConnecting] = live(true);
+  const silence = detectSilence(owner.patience);
   const running = new Map<number | undefined, (message: Message) => void>();
   let socket: WebSocket | undefined;
   let run: string | undefined;
@@ -66,7 +86,8 @@ export function openConnection(
     return () => running.delete(id) && socket?.send(JSON.stringify({ cancel: id }));
   };
 
-  const receive = (from: WebSocket, message: Message): void => {
+  const receive: Receive = (from, message, age) => {
+    silence.heard();
     const hear = running.get(message.id);
     if (message.status !== undefined) running.delete(message.id);
     hear?.(message);
@@ -74,29 +95,46 @@ export function openConnection(
     socket = from;
     run = message.session.run;
     socket.send(JSON.stringify({ wants }));
-    report(message.session);
+    owner.connected(message.session, age);
     setOnline(true);
+    setConnecting(false);
   };
 
   // A page that is kept for the back button would go on looking present.
   globalThis.addEventListener?.("pagehide", () => socket?.close());
 
-  void (async () => {
-    while (!closed.aborted) {
-      const pause = sleep(RETRY_MS);
-      await listen(at, closed, receive).catch(report);
-      socket = undefined;
-      if (online.get()) setOnline(false);
-      for (const [id, hear] of running) if (running.delete(id)) hear({ status: 0 });
-      await pause;
+  void repeat(closed, async () => {
+    const ended = listen(at, closed, silence, receive).catch(owner.failed);
+    await within(MAX_PATIENCE_MS, ended);
+    if (isConnecting.get()) setConnecting(false);
+    await ended;
+    const wasOnline = online.get();
+    socket = undefined;
+    silence.heard();
+    if (wasOnline) {
+      setConnecting(!closed.aborted);
+      setOnline(false);
     }
-  })();
+    for (const [id, hear] of running) if (running.delete(id)) hear({ status: 0 });
+    return wasOnline;
+  }).then(() => setConnecting(false));
 
+  const startWatch: Start = (call, hear) => {
+    silence.expectAnswer();
+    return start(call, hear);
+  };
   return {
     online,
-    call: (method, path, body) => call(start, method, path, body),
+    isConnecting,
+    isSilent: silence.isSilent,
+    patience: owner.patience,
+    expectAnswer: silence.expectAnswer,
+    async call(method, path, body) {
+      if (!socket) await when([isConnecting], () => !isConnecting.get());
+      return call(start, method, path, body);
+    },
     watch(path, watcher) {
-      const follower = follow(start, path, watcher);
+      const follower = follow(startWatch, path, watcher);
       const stop = online.watch((isOnline) => (isOnline ? follower.open(run) : follower.close()));
       return () => {
         stop();
@@ -107,19 +145,42 @@ export function openConnection(
 }
 
 type Start = (call: object, hear: (message: Message) => void) => Stop;
+type Receive = (from: WebSocket, message: Message, socketAge: number) => void;
+
+/**
+ * Repeats an attempt, which returns whether it had connected. The next one then follows at once,
+ * since the node closes the socket whenever the session changes.
+ */
+async function repeat(closed: AbortSignal, attempt: () => Promise<boolean>): Promise<void> {
+  let shortOnes = 0;
+  while (!closed.aborted) {
+    const due = performance.now() + RETRY_MS;
+    const hadConnected = await attempt();
+    const pause = due - performance.now();
+    shortOnes = hadConnected && pause > 0 ? shortOnes + 1 : 0;
+    if (pause > 0 && (!hadConnected || shortOnes > MAX_PROMPT_RETRIES)) await sleep(pause);
+  }
+}
 
 /** Opens a socket, and passes on its messages until it breaks. */
 async function listen(
   at: Endpoint,
   closed: AbortSignal,
-  receive: (from: WebSocket, message: Message) => void,
+  link: Silence,
+  receive: Receive,
 ): Promise<void> {
+  link.expectAnswer();
   // A failed WebSocket gives no reason, and Firefox delays the next one by up to a minute.
-  const answer = await request(at, "session", { signal: AbortSignal.timeout(SILENCE_MS) });
+  const answer = await request(at, "session", {
+    signal: AbortSignal.timeout(SILENCE_MS),
+    cache: "no-store",
+  });
+  link.heard();
   await answer.json().catch(() => {
     throw new NodeError(404, `no node serves ${at.url}: open the URL from \`aether app run\``);
   });
   if (closed.aborted) return;
+  const began = performance.now();
   const socket = at.open(`${at.url.replace("http", "ws")}/_aether/socket`);
   return new Promise((_, reject) => {
     const end = () => {
@@ -136,7 +197,7 @@ async function listen(
     socket.onmessage = ({ data }) => {
       clearTimeout(silence);
       silence = setTimeout(end, SILENCE_MS);
-      receive(socket, JSON.parse(data as string) as Message);
+      receive(socket, JSON.parse(data as string) as Message, performance.now() - began);
     };
   });
 }

@@ -1,6 +1,5 @@
-// Topics, services, blobs and chains. They need a connection, and fail at once without one.
+// Topics, services and chains. They need a connection, and fail at once without one.
 
-import { request, type Endpoint } from "./connection.js";
 import type { Stop } from "./live.js";
 import type { Grant, Routes } from "./types.js";
 import { path } from "./util.js";
@@ -42,26 +41,6 @@ export interface Service {
 export function openService(routes: Routes, { id }: Grant): Service {
   return {
     call: (endpoint, input) => routes.call("POST", path`/v1/services/${id}/${endpoint}`, input),
-  };
-}
-
-/** Files by their hash. The node verifies them, and fetches them from whoever has them. */
-export interface Blobs {
-  /** Returns the id, once the node has synced the content. */
-  add(content: Blob | BufferSource | string): Promise<string>;
-  get(id: string): Promise<Blob>;
-  /** Returns a URL for `<img>`, `<video>` or a link. */
-  url(id: string): string;
-}
-
-export function openBlobs(at: Endpoint): Blobs {
-  return {
-    async add(body) {
-      const answer = await request(at, "blobs", { method: "POST", body });
-      return ((await answer.json()) as { id: string }).id;
-    },
-    get: async (id) => (await request(at, path`blobs/${id}`)).blob(),
-    url: (id) => at.url + path`/_aether/blobs/${id}`,
   };
 }
 

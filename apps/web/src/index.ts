@@ -1,9 +1,14 @@
-export { connect, type Client, type Options, type Space, type Wants } from "./client.js";
-export type { Blobs, EvmChain, PipelineResult, Service, Topic } from "./handles.js";
+export { connect, type Client, type Options } from "./client.js";
+export type { FileInfo, Files } from "./files.js";
+export type { Blobs } from "./files/blobs.js";
+export type { EvmChain, PipelineResult, Service, Topic } from "./handles.js";
 export * from "./ledger.js";
 export { until, type Live, type Stop } from "./live.js";
 export type { SharedMap } from "./map.js";
+export type { Update } from "./page/update.js";
 export type { Presence } from "./presence.js";
+export type { InviteOptions, Member, Space, SpaceStatus } from "./spaces.js";
 export { memoryStorage } from "./storage.js";
-export { NodeError, type Grant, type Storage } from "./types.js";
+export { NodeError, type Access, type Grant, type Role, type Storage, type User } from "./types.js";
 export { newId } from "./util.js";
+export type { Wants } from "./wants.js";

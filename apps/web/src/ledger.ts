@@ -75,7 +75,8 @@ export function openLedger(context: Context, { id, name, write }: Grant): Ledger
   }
 
   function checkOnline(): void {
-    if (!routes.online.get()) throw new NodeError(0, "offline: try again when the node is back");
+    if (routes.online.get() || routes.isConnecting?.get()) return;
+    throw new NodeError(0, "offline: try again when the node is back");
   }
 
   return {

@@ -46,3 +46,45 @@ export function until<T>(source: Live<T>, test: (value: T) => unknown): Promise<
     check();
   });
 }
+
+/** Returns a stop that ends several watches. */
+export function stopAll(stops: Stop[]): Stop {
+  return () => stops.forEach((stop) => stop());
+}
+
+/** Returns a small value that is computed from others. It changes only when its JSON does. */
+export function derive<T>(sources: Live<unknown>[], compute: () => T): Live<T> {
+  let value = compute();
+  const get = (): T => {
+    const next = compute();
+    if (JSON.stringify(next) !== JSON.stringify(value)) value = next;
+    return value;
+  };
+  const [changes, notify] = live(null, (): Stop => {
+    let announced = get();
+    const check = () => {
+      if (get() === announced) return;
+      announced = value;
+      notify(null);
+    };
+    return stopAll(sources.map((source) => source.subscribe(check)));
+  });
+  return viewOf(changes, get);
+}
+
+/** Returns a live value that changes with another, and is read by `get`. */
+export function viewOf<T>(changes: Live<unknown>, get: () => T): Live<T> {
+  return {
+    get,
+    subscribe: changes.subscribe,
+    watch: (listener) => changes.watch(() => listener(get())),
+  };
+}
+
+/** Waits until a test holds. It is repeated whenever one of the sources changes. */
+export async function when(sources: Live<unknown>[], test: () => unknown): Promise<void> {
+  const [changes, notify] = live(null, (): Stop =>
+    stopAll(sources.map((source) => source.subscribe(() => notify(null)))),
+  );
+  await until(changes, test);
+}

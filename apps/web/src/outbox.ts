@@ -1,45 +1,69 @@
-// The writes to maps that the node has not acknowledged. Any tab sends them, one tab at a time.
-//
-// Before a batch is first sent, it is marked with the space's position at the node. A batch that is
-// found marked may have arrived, so the node is told to skip the keys that have changed since.
+// The writes that the node has not acknowledged. Any tab sends them, one tab at a time. There is
+// one outbox for maps and one for files, so that a long upload holds up no edit.
 
-import { live, type Live } from "./live.js";
+import { live, when, type Live } from "./live.js";
 import type { Context, NodeError } from "./types.js";
-import { newId, path, sleep } from "./util.js";
+import { path, within } from "./util.js";
 
-const PREFIX = "write/";
-const MAX_UNSENT = 100_000;
-const MAX_BATCH = 200;
 const RETRY_MS = 1000;
-/** The statuses of a batch that the node will never take. */
-const INVALID = [400, 413, 422];
+/** How long writes wait, after a break, for the files that they may refer to. */
+const HEAD_START_MS = 5000;
+/** The statuses of a write that the node will never take. */
+export const INVALID = [400, 413, 422];
 
-export interface Write {
-  id: string;
+export interface Place {
   space: string;
   map: string;
+}
+
+export interface Write extends Place {
+  /** Its row in the storage. Of two writes to a key, the later has the greater id. */
+  id: string;
   key: string;
   /** `undefined` removes the key. */
   value: unknown;
-  sent?: { instance: string; position: number };
+  /** Set before it is first sent. `replaces` is the id of the file that then had the name. */
+  sent?: { instance: string; position: number; replaces?: string };
 }
 
 export type News = [kind: "added" | "acknowledged" | "dropped", writes: Write[]];
+
+/** What differs between the outboxes. */
+export interface Sender {
+  /** What the ids of the writes start with. */
+  prefix: string;
+  /** The name under which tabs exchange news. */
+  channel: string;
+  maxUnsent: number;
+  /** The longest time between two attempts, in milliseconds. */
+  maxPause: number;
+  /** Sends writes, and removes them from the storage. Throws if some are left. */
+  send(writes: Write[], announce: (news: News) => void): Promise<void>;
+}
 
 export interface Outbox {
   readonly writes: ReadonlyMap<string, Write>;
   /** The latest change to `writes`, made by any tab. */
   readonly news: Live<News>;
-  /** Shows a write at once, and resolves when it is stored. */
-  add(write: Omit<Write, "id">): Promise<void>;
+  /** The number of this tab's attempts that have left writes behind. */
+  readonly failures: Live<number>;
+  /** Shows a write at once, and resolves when it is stored, together with `rows`. */
+  add(write: Write, rows?: [string, unknown][]): Promise<void>;
 }
 
-export async function openOutbox(context: Context, warn: (error: Error) => void): Promise<Outbox> {
-  const { storage, routes } = context;
-  const writes = new Map(await storage.list<Write>(PREFIX));
+/** Opens an outbox. After a break, the outbox `first` gets a head start. */
+export async function openOutbox(
+  context: Context,
+  sender: Sender,
+  warn: (error: Error) => void,
+  first?: Outbox,
+): Promise<Outbox> {
+  const { storage } = context;
+  const { prefix, maxUnsent } = sender;
+  const writes = new Map(await storage.list<Write>(prefix));
   const [news, setNews] = live<News>(["added", []]);
-  const tabs = globalThis.document && new BroadcastChannel("aether");
-  let isSending = false;
+  const [failures, setFailures] = live(0);
+  const tabs = globalThis.document && new BroadcastChannel(sender.channel);
 
   const apply = ([kind, some]: News): void => {
     for (const write of some) {
@@ -52,100 +76,94 @@ export async function openOutbox(context: Context, warn: (error: Error) => void)
     apply(change);
     tabs?.postMessage(change);
   };
-
-  /** Sends all that is stored. A map that the node refuses holds up no other. */
-  const sendAll = async (): Promise<void> => {
-    const gone = new Map(writes);
-    const byMap = new Map<string, Write[]>();
-    for (const [id, write] of await storage.list<Write>(PREFIX)) {
-      gone.delete(id);
-      const route = mapPath(write);
-      if (!byMap.get(route)?.push(write)) byMap.set(route, [write]);
-    }
-    // Another tab has sent these.
-    apply(["dropped", [...gone.values()]]);
-    const sendMap = async (all: Write[]) => {
-      const marked = all.filter((write) => write.sent);
-      const fresh = all.filter((write) => !write.sent);
-      await send(context, marked, announce, warn);
-      while (fresh.length) await send(context, fresh.splice(0, MAX_BATCH), announce, warn);
-    };
-    const results = await Promise.allSettled([...byMap.values()].map(sendMap));
-    for (const result of results) if (result.status === "rejected") throw result.reason;
-  };
-
-  const drain = async (): Promise<void> => {
-    if (isSending) return;
-    isSending = true;
-    let reported = "";
-    while (writes.size && routes.online.get()) {
-      await storage.lock(PREFIX, sendAll).catch((error: NodeError) => {
-        if (error.status !== 0 && error.message !== reported) warn(error);
-        reported = error.message;
-        return sleep(RETRY_MS);
-      });
-    }
-    isSending = false;
-  };
-
-  routes.online.watch(drain);
   if (tabs) tabs.onmessage = ({ data }) => apply(data as News);
-  news.subscribe(drain);
-  return {
-    writes,
-    news,
-    async add(fields) {
-      if (writes.size >= MAX_UNSENT) throw new RangeError(`${MAX_UNSENT} writes wait for the node`);
-      const write = { ...fields, id: PREFIX + newId() };
-      const stored = storage.write([[write.id, write]]);
-      announce(["added", [write]]);
-      await stored.catch((error) => {
-        announce(["dropped", [write]]);
-        throw error;
-      });
-    },
+
+  const sendAll = async (): Promise<void> => {
+    const known = [...writes.values()];
+    const stored = new Map(await storage.list<Write>(prefix));
+    // Another tab has sent these.
+    apply(["dropped", known.filter(({ id }) => !stored.has(id))]);
+    await sender.send([...stored.values()], announce);
   };
+  let reported = "";
+  const attempt = async (): Promise<boolean> => {
+    try {
+      await storage.lock(prefix, sendAll);
+      reported = "";
+      return true;
+    } catch (caught) {
+      const error = caught as NodeError;
+      if (error.status !== 0 && error.message !== reported) queueMicrotask(() => warn(error));
+      reported = error.message;
+      setFailures(failures.get() + 1);
+      return false;
+    }
+  };
+
+  const add: Outbox["add"] = async (write, rows = []) => {
+    if (writes.size >= maxUnsent) throw new RangeError(`${maxUnsent} writes wait for the node`);
+    const stored = storage.write([[write.id, write], ...rows]);
+    announce(["added", [write]]);
+    await stored.catch((error) => {
+      announce(["dropped", [write]]);
+      throw error;
+    });
+  };
+  const outbox = { writes, news, failures, add };
+  void drain(context, outbox, { attempt, maxPause: sender.maxPause, first });
+  return outbox;
 }
 
-export function mapPath({ space, map }: Pick<Write, "space" | "map">): string {
+interface Schedule {
+  /** Returns whether all was sent. */
+  attempt(this: void): Promise<boolean>;
+  maxPause: number;
+  first?: Outbox;
+}
+
+/** Sends whenever there is a connection and something to send. */
+async function drain(context: Context, outbox: Outbox, schedule: Schedule): Promise<void> {
+  const { online } = context.routes;
+  const { attempt, maxPause, first } = schedule;
+  let isAfterBreak = true;
+  let pause = RETRY_MS;
+  let hasNew = false;
+  let wake = () => {};
+  online.subscribe(() => {
+    isAfterBreak = true;
+    wake();
+  });
+  outbox.news.subscribe(() => (hasNew ||= outbox.news.get()[0] === "added"));
+  while (!context.closed.aborted) {
+    await when([online, outbox.news], () => online.get() && outbox.writes.size);
+    if (isAfterBreak && first?.writes.size) await within(HEAD_START_MS, untilTried(first));
+    isAfterBreak = hasNew = false;
+    if (await attempt()) {
+      pause = RETRY_MS;
+      continue;
+    }
+    // A new session ends the pause at once, and a new write shortens it.
+    for (let left = pause; left > 0 && !isAfterBreak; left = hasNew ? 0 : left - RETRY_MS) {
+      await within(RETRY_MS, new Promise<void>((resolve) => (wake = resolve)));
+    }
+    pause = Math.min(2 * pause, maxPause);
+  }
+}
+
+function untilTried({ writes, news, failures }: Outbox): Promise<void> {
+  const before = failures.get();
+  return when([news, failures], () => !writes.size || failures.get() > before);
+}
+
+export const isAt = (place: Place) => (other: Place) =>
+  other.space === place.space && other.map === place.map;
+
+export function mapPath({ space, map }: Place): string {
   return path`/v1/spaces/${space}/maps/${map}`;
 }
 
-/** Sends writes to one map. Either none of them is marked, or all have the same mark. */
-async function send(
-  context: Context,
-  batch: Write[],
-  announce: (news: News) => void,
-  warn: (error: Error) => void,
-): Promise<void> {
-  const { storage, routes } = context;
-  const [first] = batch;
-  if (!first) return;
-  const mark = (sent?: Write["sent"]) =>
-    storage.write(batch.map((write) => [write.id, Object.assign(write, { sent })]));
-  const { instance } = context.session();
-  const query =
-    first.sent?.instance === instance ? `?unless_changed_after=${first.sent.position}` : "";
-  if (!query) {
-    type Space = { status: { entries: number } };
-    const space = await routes.call<Space>("GET", path`/v1/spaces/${first.space}`);
-    await mark({ instance, position: space.status.entries });
-  }
-  const latest = new Map(batch.map((write) => [write.key, write.value]));
-  const remove = [...latest.keys()].filter((key) => latest.get(key) === undefined);
-  let outcome: News[0] = "acknowledged";
-  try {
-    await routes.call("POST", mapPath(first) + query, { put: Object.fromEntries(latest), remove });
-  } catch (error) {
-    if (!INVALID.includes((error as NodeError).status)) throw error;
-    if (batch.length > 1) {
-      await mark();
-      for (const write of batch) await send(context, [write], announce, warn);
-      return;
-    }
-    outcome = "dropped";
-    warn(new Error(`the node refused "${first.key}": ${error}`, { cause: first }));
-  }
-  await storage.write(batch.map((write) => [write.id, undefined]));
-  announce([outcome, batch]);
+/** Returns the number of entries that the node has of a space. */
+export async function positionOf({ routes }: Context, space: string): Promise<number> {
+  type Space = { status: { entries: number } };
+  return (await routes.call<Space>("GET", path`/v1/spaces/${space}`)).status.entries;
 }

@@ -1,11 +1,13 @@
 import { live, type Live, type Stop } from "./live.js";
-import type { Context, Grant, NodeError } from "./types.js";
+import type { Context, Grant, NodeError, User } from "./types.js";
 import { newId, path } from "./util.js";
 
 /** What another page says. `peer` is its node. */
 export interface Present<T> {
   id: string;
   peer: string;
+  /** Who uses that page, as its node says. Older nodes don't say. */
+  user?: User;
   value: T;
 }
 

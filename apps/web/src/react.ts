@@ -1,12 +1,32 @@
-// React hooks. For documents, use those of automerge-repo.
+// React hooks.
 
-import { useEffect, useMemo, useSyncExternalStore } from "react";
+import { useCallback, useEffect, useMemo, useSyncExternalStore } from "react";
 
 import type { Ledger, Live, Presence } from "./index.js";
 
 /** Returns the current value of a map, of `online` or of any other live value. */
 export function useLive<T>(source: Live<T>): T {
   return useSyncExternalStore(source.subscribe, source.get, source.get);
+}
+
+/** The part of automerge-repo's `DocHandle` that `useDoc` needs. */
+interface Handle<T> {
+  doc(): T;
+  on(event: "change", listener: () => void): unknown;
+  off(event: "change", listener: () => void): unknown;
+}
+
+/** Returns the current content of a document from `openDocument`. */
+export function useDoc<T>(handle: Handle<T>): T {
+  const subscribe = useCallback(
+    (listener: () => void) => {
+      handle.on("change", listener);
+      return () => void handle.off("change", listener);
+    },
+    [handle],
+  );
+  const get = () => handle.doc();
+  return useSyncExternalStore(subscribe, get, get);
 }
 
 /** Shows a value to the other pages while the component is mounted, and returns theirs. */

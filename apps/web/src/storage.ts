@@ -37,13 +37,12 @@ function result<T>(request: IDBRequest<T>): Promise<T> {
   });
 }
 
-/** Opens the storage of this origin, in IndexedDB. */
-export async function browserStorage(): Promise<Storage> {
+/** Opens the storage of this origin, in IndexedDB. It ends if the user clears the site's data. */
+export async function browserStorage(cleared = () => location.reload()): Promise<Storage> {
   const opening = indexedDB.open("aether", 1);
   opening.onupgradeneeded = () => opening.result.createObjectStore("entries");
   const database = await result(opening);
-  // The user has cleared the site's data.
-  database.onclose = () => location.reload();
+  database.onclose = cleared;
   const open = (mode?: IDBTransactionMode) =>
     database.transaction("entries", mode, { durability: "strict" }).objectStore("entries");
   return {

@@ -1,8 +1,33 @@
 import type { Trust } from "./ledger/light.js";
 import type { Live, Stop } from "./live.js";
 
-/** What an app can be granted. */
+/** What an app can be granted, besides the rights `spaces` and `invites`. */
 export type Kind = "space" | "topic" | "blobs" | "service" | "ledger" | "chain" | "pipeline";
+
+/** Somebody who uses an app. */
+export interface User {
+  /** The id of the person, or else of the node. A guest's is `NODE/name`. */
+  id: string;
+  /** What the user is called. Two users may have the same name. */
+  name: string;
+  /** The node that vouches for the user. */
+  node: string;
+  is_guest: boolean;
+}
+
+export type Role = "reader" | "writer" | "admin" | "owner";
+
+/** Who may read and write a space. */
+export type Access = "open" | "readable" | "granted" | "private";
+
+/** A space, as it is for the user of this page. */
+export interface SessionSpace {
+  name: string;
+  access: Access;
+  /** The user's role, as far as the app's grant goes. */
+  role: Role | null;
+  may_invite: boolean;
+}
 
 export interface Grant {
   kind: Kind;
@@ -27,6 +52,16 @@ export interface Session {
   consent: string | null;
   /** The wallet's origin, if this page can reach it. */
   wallet: string | null;
+  /** Who uses this page. Older nodes send neither this nor the fields below. */
+  user?: User;
+  /** The granted spaces, by their ids. */
+  spaces?: Record<string, SessionSpace>;
+  /** The version that a new page gets now, or `null` for a draft or a development server. */
+  release?: string | null;
+  /** The grants that the user has denied, as `KIND:NAME`. */
+  denied?: string[];
+  /** The start of this user's free lanes in documents, in hex. */
+  lanes?: string;
 }
 
 /** A refusal by the node. The status is HTTP's, or 0 if there is no answer. */
@@ -57,6 +92,10 @@ export interface Watcher<T> {
 /** The routes of the node's API, as far as the app is granted them. */
 export interface Routes {
   readonly online: Live<boolean>;
+  /** Whether the first attempt to connect, or the first after a break, is under way. Calls wait. */
+  readonly isConnecting?: Live<boolean>;
+  /** Whether an answer is overdue, so that what is stored should be shown. */
+  readonly isSilent?: Live<boolean>;
   /**
    * Calls a route once, and fails at once while offline. Bodies are JSON, or else a `Uint8Array`.
    */

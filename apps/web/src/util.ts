@@ -26,3 +26,33 @@ export function newId(): string {
 export function sleep(milliseconds: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, milliseconds));
 }
+
+/** Returns the result of work, or `undefined` if it takes longer. The work goes on. */
+export function within<T>(milliseconds: number, work: Promise<T>): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => resolve(undefined), milliseconds);
+    void work.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+}
+
+/** Returns a function that runs work, one run at a time. Calls during a run share the next one. */
+export function coalesce(work: () => Promise<void>): () => Promise<void> {
+  let last = Promise.resolve();
+  let isQueued = false;
+  const run = () => {
+    isQueued = false;
+    return work();
+  };
+  return () => {
+    if (!isQueued) last = last.then(run, run);
+    isQueued = true;
+    return last;
+  };
+}
+
+/** Returns a function that opens each key once, and then returns the same value. */
+export function openOnce(): <T>(key: string, open: () => T) => T {
+  const opened = new Map<string, unknown>();
+  return <T>(key: string, open: () => T) =>
+    (opened.get(key) ?? opened.set(key, open()).get(key)) as T;
+}

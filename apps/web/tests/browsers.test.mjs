@@ -7,6 +7,7 @@ import { test } from "node:test";
 
 import {
   BROWSERS,
+  PIXEL,
   eventually,
   launch,
   open,
@@ -15,8 +16,6 @@ import {
   untilKept,
   untilShown,
 } from "./support.mjs";
-
-const PIXEL = "R0lGODlhAQABAIAAAAAAAP///ywAAAAAAQABAAACAUwAOw==";
 
 async function outages(browser, node) {
   await publish(node, "tabs", ["space:tabs"]);

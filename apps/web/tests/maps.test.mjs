@@ -148,3 +148,25 @@ test("grants are checked by the node, and a revocation ends what is open", async
   await assert.rejects(app.blobs.get(blob), { status: 403 });
   await assert.rejects(node.aether("app", "revoke", "a", "space:s"), /has no grant/);
 });
+
+test("with a stored copy, a healthy link gives the node's value and grants", async (t) => {
+  const { node, connect } = await setUp(t);
+  const storage = memoryStorage();
+  for (const value of [1, 2]) {
+    await node.aether("map", "put", "s", "m", "k", `${value}`);
+    await node.aether("app", "grant", "a", `topic:t${value}`);
+    const app = await connect({ storage });
+    await app.topic(`t${value}`).publish("at once");
+    assert.equal(await app.space("s").map("m").get("k"), value);
+    await node.aether("map", "put", "s", "m", "k", "0");
+    assert.equal(await app.space("s").map("m").get("k"), 0);
+    app.close();
+  }
+});
+
+test("a call waits for the connection that follows a changed session", async (t) => {
+  const { node, connect } = await setUp(t, ["topic:t"]);
+  const app = await connect();
+  const called = until(app.online, (is) => !is).then(() => app.topic("t").publish("between"));
+  await Promise.all([called, node.aether("app", "grant", "a", "blobs")]);
+});

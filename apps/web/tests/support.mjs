@@ -96,12 +96,25 @@ export async function startNode(t, { seed, flags = [], command = ["run"], variab
   return node.start();
 }
 
+/** A GIF, in base64. */
+export const PIXEL = "R0lGODlhAQABAIAAAAAAAP///ywAAAAAAQABAAACAUwAOw==";
+
 /** A page that sets `window.node`. */
 export const PAGE = `<!doctype html><title>test</title><script type="module">
   import * as aether from "/_aether/client.js";
   window.aether = aether;
   window.node = await aether.connect();
 </script>`;
+
+/** Runs work while a node takes connections and answers nothing, as on bad Wi-Fi. */
+export async function whileSilent(node, work) {
+  node.child.kill("SIGSTOP");
+  try {
+    return await work();
+  } finally {
+    node.child.kill("SIGCONT");
+  }
+}
 
 /** Serves an app, and returns its ticket. */
 export function publish(node, name, grants = [], files = { "index.html": PAGE }) {
@@ -165,7 +178,17 @@ export async function open(browser, url, isReady = () => Boolean(window.node)) {
 export const untilKept = (page, files = ["/", "/_aether/client.js"]) =>
   eventually(() =>
     page.evaluate(async (files) => {
-      const copies = await Promise.all(files.map((file) => caches.match(file)));
+      const find = (file) => caches.match(file, { ignoreSearch: true, ignoreVary: true });
+      // A release counts once it is whole, which the worker says by answering this.
+      const { port1, port2 } = new MessageChannel();
+      navigator.serviceWorker.controller.postMessage({ kind: "store" }, [port2]);
+      await new Promise((resolve) => {
+        port1.onmessage = resolve;
+        setTimeout(resolve, 5000);
+      });
+      const copies = await Promise.all(
+        files.map(async (file) => (await find(file)) ?? find(`${file}index.html`)),
+      );
       return copies.every(Boolean) && Boolean(navigator.serviceWorker.controller);
     }, files),
   );

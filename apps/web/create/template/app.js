@@ -41,7 +41,7 @@ pad.on("change", ({ doc, patchInfo: { before } }) => {
     try {
       return getCursorPosition(doc, ["text"], getCursor(before, ["text"], at));
     } catch {
-      // Unsent letters get new ids after the node has crashed.
+      // The letter is gone from the history, as after a reset.
       return at;
     }
   });

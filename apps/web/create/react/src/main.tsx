@@ -1,0 +1,10 @@
+import { StrictMode } from "react";
+import { createRoot } from "react-dom/client";
+
+import { App } from "./App";
+
+createRoot(document.querySelector("main") as HTMLElement).render(
+  <StrictMode>
+    <App />
+  </StrictMode>,
+);

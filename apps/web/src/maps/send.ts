@@ -1,0 +1,71 @@
+// Sends the outbox's writes to maps.
+//
+// Before a batch is first sent, it is marked with the space's position at the node. A batch that is
+// found marked may have arrived, so the node is told to skip the keys that have changed since.
+
+import { INVALID, mapPath, positionOf } from "../outbox.js";
+import type { News, Sender, Write } from "../outbox.js";
+import type { Context, NodeError } from "../types.js";
+
+export const WRITES = "write/";
+const MAX_BATCH = 200;
+
+export function mapSender(context: Context, warn: (error: Error) => void): Sender {
+  return {
+    prefix: WRITES,
+    channel: "aether",
+    maxUnsent: 100_000,
+    maxPause: 1000,
+    // A map that the node refuses holds up no other.
+    async send(writes, announce) {
+      const byMap = new Map<string, Write[]>();
+      for (const write of writes) {
+        const route = mapPath(write);
+        if (!byMap.get(route)?.push(write)) byMap.set(route, [write]);
+      }
+      const sendMap = async (all: Write[]) => {
+        const marked = all.filter((write) => write.sent);
+        const fresh = all.filter((write) => !write.sent);
+        await send(context, marked, announce, warn);
+        while (fresh.length) await send(context, fresh.splice(0, MAX_BATCH), announce, warn);
+      };
+      const results = await Promise.allSettled([...byMap.values()].map(sendMap));
+      for (const result of results) if (result.status === "rejected") throw result.reason;
+    },
+  };
+}
+
+/** Sends writes to one map. Either none of them is marked, or all have the same mark. */
+async function send(
+  context: Context,
+  batch: Write[],
+  announce: (news: News) => void,
+  warn: (error: Error) => void,
+): Promise<void> {
+  const { storage, routes } = context;
+  const [first] = batch;
+  if (!first) return;
+  const mark = (sent?: Write["sent"]) =>
+    storage.write(batch.map((write) => [write.id, Object.assign(write, { sent })]));
+  const { instance } = context.session();
+  const query =
+    first.sent?.instance === instance ? `?unless_changed_after=${first.sent.position}` : "";
+  if (!query) await mark({ instance, position: await positionOf(context, first.space) });
+  const latest = new Map(batch.map((write) => [write.key, write.value]));
+  const remove = [...latest.keys()].filter((key) => latest.get(key) === undefined);
+  let outcome: News[0] = "acknowledged";
+  try {
+    await routes.call("POST", mapPath(first) + query, { put: Object.fromEntries(latest), remove });
+  } catch (error) {
+    if (!INVALID.includes((error as NodeError).status)) throw error;
+    if (batch.length > 1) {
+      await mark();
+      for (const write of batch) await send(context, [write], announce, warn);
+      return;
+    }
+    outcome = "dropped";
+    warn(new Error(`the node refused "${first.key}": ${error}`, { cause: first }));
+  }
+  await storage.write(batch.map((write) => [write.id, undefined]));
+  announce([outcome, batch]);
+}

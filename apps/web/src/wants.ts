@@ -1,0 +1,82 @@
+// What an app asks for, and what its user is told while something is missing.
+
+import type { Notice } from "./page/notice.js";
+import { NodeError, type Grant, type Kind, type Session } from "./types.js";
+
+const NAMED = ["space", "topic", "service", "ledger", "chain", "pipeline"];
+const UNNAMED = ["blobs", "spaces", "invites"];
+
+export type Wants = { [kind in Exclude<Kind, "blobs">]?: string | string[] } & {
+  blobs?: boolean;
+  /** To create and join spaces. */
+  spaces?: boolean;
+  /** To invite people to the app's spaces, and to expel them. */
+  invites?: boolean;
+};
+
+const text = (kind: string, name: unknown) => (UNNAMED.includes(kind) ? kind : `${kind}:${name}`);
+
+/** Returns each want as `KIND:NAME`, and whether it is for writing. */
+export function listWants(reads: Wants = {}, writes: Wants = {}): Record<string, boolean> {
+  return Object.fromEntries([...asked(reads, false), ...asked(writes, true)]);
+}
+
+function asked(wants: Wants, write: boolean): [string, boolean][] {
+  return Object.entries(wants).flatMap(([kind, names]) => {
+    const kinds = [...NAMED, ...UNNAMED];
+    if (!kinds.includes(kind)) throw new TypeError(`can't ask for "${kind}": expected ${kinds}`);
+    if (kind === "spaces" && names && names !== true) {
+      throw new TypeError(`can't ask for "spaces" by name: use "space"`);
+    }
+    return [names || []].flat().map((name): [string, boolean] => [text(kind, name), write]);
+  });
+}
+
+/** Returns the wants that the app must wait for. */
+export function missingIn({ grants, user }: Session, wants: Record<string, boolean>): string[] {
+  const settled = grants.map(({ kind, name }) => text(kind, name));
+  // An older node can't grant these, so the app starts without them.
+  if (!user) settled.push("spaces", "invites");
+  return Object.keys(wants).filter((want) => !settled.includes(want));
+}
+
+export function findGrant({ grants }: Session, kind: Kind, name: string): Grant {
+  const ofKind = grants.filter((one) => one.kind === kind);
+  const grant = ofKind.find((one) => one.name === name) ?? ofKind.find((one) => one.id === name);
+  if (grant) return grant;
+  throw new NodeError(403, `${kind}:${name} is not granted: add it to \`wants\``);
+}
+
+/** Returns why a program can't start. */
+export function notGranted({ app, consent, denied }: Session, missing: string[]): NodeError {
+  const state = missing.some((want) => denied?.includes(want)) ? "denied" : "not granted";
+  const command = `run \`aether app grant ${app} ${missing.join(" ")}\` at the node`;
+  return new NodeError(403, `${state}: ${consent ? "" : "ask the host to "}${command}`);
+}
+
+/** Returns why a page can't start, or why it stays empty. */
+export function explain(session: Session, missing: string[]): Notice | undefined {
+  if (!missing.length) return explainRoles(session);
+  const link = session.consent;
+  const all = missing.join(", ");
+  const denied = missing.filter((want) => session.denied?.includes(want)).join(", ");
+  if (link && denied) return { text: `This app needs ${denied}, which you denied. Review…`, link };
+  if (link) return { text: `This app asks for ${all}. Review…`, link };
+  const state = denied ? `${denied}, which its host denied` : `${all}, which isn't allowed yet`;
+  return { text: `This app needs ${state}. Ask the person who invited you to allow it.` };
+}
+
+function explainRoles({ grants, spaces, user }: Session): Notice | undefined {
+  // The spaces that a user has joined in the app are named by their ids, and the app lists them.
+  const needed = grants
+    .filter(({ name, id }) => name !== id)
+    .flatMap(({ id }) => spaces?.[id] ?? []);
+  const shut = needed.find(({ role, access }) => !role && ["granted", "private"].includes(access));
+  if (!shut || !user) return undefined;
+  const advice = user.is_guest
+    ? "Ask the person who invited you."
+    : `Ask its owner for an invite, or for a role for your node, ${user.node}.`;
+  return {
+    text: `You have no role in the space “${shut.name}”, so you can't see its content. ${advice}`,
+  };
+}

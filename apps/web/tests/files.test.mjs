@@ -1,0 +1,135 @@
+// The files of a space, from Node.js.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { harmless, present } from "../dist/files/present.js";
+import { FileStore } from "../dist/files/store.js";
+import { memoryStorage } from "../dist/index.js";
+import { client, eventually, publish, startNode } from "./support.mjs";
+
+const text = async (content) => (await content)?.text();
+
+test("a space's blob outlasts its uploader, and the node's blobs stay readable", async (t) => {
+  const first = await startNode(t);
+  const second = await startNode(t, { seed: first });
+  await second.aether("app", "open", await publish(first, "a", ["space:s", "blobs"]), "--accept");
+  const ada = await client(t, first.url("a"));
+  const { blobs } = ada.space("s");
+  const earlier = await ada.blobs.add("earlier");
+  assert.equal(await text(blobs.get(earlier)), "earlier");
+  assert.equal(await blobs.add("earlier"), earlier);
+  const id = await blobs.add("picture");
+  await first.aether("space", "wait", "s");
+  await first.kill();
+  const theirs = (await client(t, second.url("a"))).space("s");
+  assert.equal(await text(theirs.blobs.get(id)), "picture");
+  await theirs.files.put(`blobs/${id}`, "other");
+  await assert.rejects(theirs.blobs.get(id), /has replaced the content/);
+});
+
+test("files", async (t) => {
+  const node = await startNode(t, { variables: { AETHER_ATTACHMENTS__QUOTA: "1MiB" } });
+  await publish(node, "a", ["space:s"]);
+  const atNode = (name, init) =>
+    fetch(`${node.api}/v1/spaces/s/attachments/${encodeURIComponent(name)}`, init);
+  const connect = async (t, options) => {
+    const page = await client(t, node.url("a"), options);
+    return { ...page, files: page.space("s").files };
+  };
+
+  await t.test("are added and read offline, and sent by the next page", async (t) => {
+    const storage = memoryStorage();
+    const page = await connect(t, { storage });
+    const odd = "ä b/?#%2F.txt";
+    await page.files.put("own", "1");
+    await page.files.put("gone", "2");
+    await node.kill();
+    await page.files.put(odd, "first");
+    await page.files.put(odd, "second");
+    await page.files.delete("gone");
+    assert.deepEqual([...(await page.files.entries()).keys()], ["own", odd]);
+    const contents = ["own", odd, "gone"].map((name) => text(page.files.get(name)));
+    assert.deepEqual(await Promise.all(contents), ["1", "second", undefined]);
+    assert.equal(page.unsent.get(), 3);
+    page.close();
+    await node.start();
+    await atNode("own", { method: "DELETE" });
+    await (await connect(t, { storage })).flush();
+    assert.equal(await text(atNode(odd)), "second");
+    assert.equal((await atNode("gone")).status, 404);
+    await eventually(async () => (await storage.list("content/")).length === 1);
+    const [{ tag }] = await new FileStore(storage).list();
+    assert.equal(tag, (await atNode(odd)).headers.get("etag"));
+  });
+
+  await t.test("whose answer is lost don't replace a later one", async (t) => {
+    const page = await connect(t);
+    const send = fetch;
+    const lossy = t.mock.method(globalThis, "fetch", async (url, init) => {
+      const answer = await send(url, init);
+      if (init.method !== "PUT") return answer;
+      lossy.mock.restore();
+      await atNode("lost", { method: "PUT", body: "later" });
+      throw new TypeError("the link broke");
+    });
+    await page.files.put("lost", "earlier");
+    await page.flush();
+    assert.equal(await text(page.files.get("lost")), "later");
+  });
+
+  await t.test("that are refused are reported, and hold up no other", async (t) => {
+    const errors = [];
+    const page = await connect(t, { onError: (error) => errors.push(error) });
+    for (const name of ["", "../x", "a//b", "a\n", "\ud83d", "x".repeat(1025)]) {
+      await assert.rejects(page.files.put(name, ""), /invalid file name/);
+    }
+    await assert.rejects(page.files.put("none", undefined), /invalid content/);
+    await page.files.put("odd", "kept for the app", { type: "no type" });
+    assert.equal(await errors[0].cause.content.text(), "kept for the app");
+    await page.files.put("large", new Uint8Array((1 << 20) + 1));
+    await page.files.put("small", "");
+    await eventually(() => /"large" waits in this browser.*quota/.test(errors[1].message));
+    await eventually(async () => (await atNode("small")).ok && page.unsent.get() === 1);
+    await page.files.delete("large");
+    await page.flush();
+  });
+
+  await t.test("are presented by the browser as by the node", async () => {
+    const active = `text/html text/xml text/css text/javascript application/xhtml+xml
+      application/wasm image/other+xml image/svg+xml multipart/x-mixed-replace unknown/unknown`;
+    const passive = `image/png;,text/html text/plain;charset=utf-8 video/mp4 audio/wav font/woff2
+      text/csv application/pdf application/json`;
+    const compared = /^(content-(type|disposition|security-policy|range)|x-content-type-options)$/;
+    const summary = async (answer) =>
+      answer.ok
+        ? [[...answer.headers].filter(([name]) => compared.test(name)), await answer.text()]
+        : answer.status;
+    const ranges = ["bytes=0-", "bytes=2-3", "bytes=-2", "bytes=4-99", "bytes=6-", "lines=1"];
+    for (const type of `${active} ${passive}`.split(/\s+/)) {
+      const body = new Blob(["abcdef"], { type });
+      await atNode("typed", { method: "PUT", body });
+      for (const range of ranges) {
+        const expected = await summary(await atNode("typed", { headers: { range } }));
+        assert.deepEqual(await summary(present(body, range)), expected, `${type} ${range}`);
+      }
+    }
+    for (const type of [...active.split(/\s+/), "", "image/", "image/png,text/html"]) {
+      assert.equal(harmless(new Blob([], { type })).type, "application/octet-stream");
+    }
+  });
+});
+
+test("copies are bounded, and the least recently used go first", async (t) => {
+  t.mock.timers.enable({ apis: ["Date"] });
+  const store = new FileStore(memoryStorage(), 16);
+  for (const name of "abcdef") {
+    t.mock.timers.tick(100_000);
+    await store.copy({ space: "s", name: "a" });
+    await store.keep({ space: "s", name }, "", new Blob([name === "f" ? "too large" : "four"]));
+  }
+  assert.deepEqual(
+    (await store.list()).map(({ name }) => name),
+    [..."acde"],
+  );
+});
