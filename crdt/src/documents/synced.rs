@@ -19,6 +19,8 @@ impl Space {
     /// on their disks. That includes access changes, edits of documents that weren't durable yet,
     /// and writes from before a restart. Returns at once if this node has never written.
     ///
+    /// In a private space, one of them must be a keeper of this device's person, if there are any.
+    ///
     /// Only nodes that may read the space and are connected during the call count. While there are
     /// too few, or they refuse the writes, the call keeps waiting: give it a timeout, and then ask
     /// [`standing`](Self::standing) why. Cancel safe.

@@ -105,7 +105,7 @@ impl People {
             }
             Err(error @ PeopleError::Unreachable(_)) => Err(error),
             _ => {
-                self.state().refusing.insert(pair);
+                *self.state().refusing.entry(pair).or_default() += 1;
                 Err(PeopleError::NoPerson)
             }
         }

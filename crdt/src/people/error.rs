@@ -67,7 +67,8 @@ pub enum PeopleError {
     /// A removal could void writes that another node has and this node lacks.
     #[error(
         "can't sync space {0:?}, so the removal would void the device's writes that this node \
-         lacks: connect to its keeper, or to a member if it has none, or force the removal"
+         lacks: start all keepers and give them room, or a member if there are none, or force the \
+         removal"
     )]
     NotSynced(String),
     /// This node can't grant the role by itself.

@@ -178,7 +178,8 @@ impl People {
                 ));
                 continue;
             }
-            let refuses = |key: &PublicKey| state.refusing.contains(&(card.person(), *key));
+            // The first exchange may reach a new node before the answer to its link does.
+            let refuses = |key: &PublicKey| state.refusing.get(&(card.person(), *key)) > Some(&1);
             all.extend(card.current().filter(|(key, _)| refuses(key)).map(|(key, _)| {
                 let node = &card.nodes()[&key].name;
                 format!("{node} no longer takes the spaces of {name}: link it again, or remove it")

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     log::proto::{id::SpaceId, space::Genesis},
-    replication::{OpenError, Space},
+    replication::{OpenError, ProblemKind, Space},
 };
 
 /// Number of nodes that are asked for a person at a time.
@@ -46,8 +46,8 @@ impl People {
     /// the person owns. In other spaces an admin's node expels it when it learns of this.
     ///
     /// The device's writes that this node lacks become void, so it first syncs with the other
-    /// members. Unless `force` is set, it refuses if it reaches none of a space's keepers or, in a
-    /// space without keepers, none of its other members.
+    /// members. Unless `force` is set, it refuses while one of the person's keepers is away or full
+    /// or, in a space without keepers, while it reaches no other member.
     /// Removing a node again finishes what was left to do.
     pub async fn remove(
         &self,
@@ -99,7 +99,13 @@ impl People {
             nodes.retain(|node| *node != device && card.kind_of(node).is_some());
             space.catch_up(&nodes).await;
         }
-        match space.sync_for_expulsion(lost).await? {
+        // Any one keeper may be the only one that has a write, and a full one lacks some.
+        let online = self.online().await?;
+        let mut keepers = card.current().filter(|(_, kind)| *kind == NodeKind::Keeper);
+        let are_all_there = keepers.all(|(key, _)| online.contains(&key));
+        let problems = space.standing().await?.problems;
+        let is_refused = problems.iter().any(|problem| problem.kind == ProblemKind::Refused);
+        match are_all_there && !is_refused && space.sync_for_expulsion(lost).await? {
             true => Ok(()),
             false => Err(PeopleError::NotSynced(space.name().to_owned())),
         }

@@ -43,8 +43,8 @@ pub(super) struct State {
     pub(super) links: BTreeMap<Hash, OpenLink>,
     /// The files of people that can't be read.
     pub(super) damaged: Vec<PathBuf>,
-    /// The nodes that refused the last exchange for a person.
-    pub(super) refusing: BTreeSet<(PublicKey, PublicKey)>,
+    /// How many exchanges in a row each node has refused for a person.
+    pub(super) refusing: BTreeMap<(PublicKey, PublicKey), u64>,
     pub(super) warnings: BTreeMap<SpaceId, Vec<String>>,
 }
 

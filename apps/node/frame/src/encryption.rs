@@ -149,7 +149,7 @@ impl Decrypt {
             let mut identity = scrypt::Identity::new(passphrase);
             identity.set_max_work_factor(MAX_WORK_FACTOR);
             let plain = file.decrypt([&identity as _].into_iter());
-            return Ok(Box::new(plain.context("the passphrase doesn't open the file")?));
+            return Ok(Box::new(Plaintext(plain.context("the passphrase doesn't open the file")?)));
         }
         let Some(path) = &self.identity else {
             bail!("the file is encrypted for an age recipient: pass --identity with its key file");
@@ -157,7 +157,22 @@ impl Decrypt {
         let keys = IdentityFile::from_buffer(read_secret_file(path)?.as_bytes());
         let keys = keys.with_context(|| format!("{} is no age identity file", path.display()))?;
         let plain = file.decrypt(keys.into_identities()?.iter().map(|key| &**key as _));
-        Ok(Box::new(plain.with_context(|| format!("{} doesn't open the file", path.display()))?))
+        let plain = plain.with_context(|| format!("{} doesn't open the file", path.display()))?;
+        Ok(Box::new(Plaintext(plain)))
+    }
+}
+
+/// A file that the key has opened. A failure to decrypt it then means damage.
+struct Plaintext<R>(R);
+
+impl<R: Read> Read for Plaintext<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => {
+                io::Error::new(error.kind(), "the encrypted file is truncated or damaged")
+            }
+            _ => error,
+        })
     }
 }
 

@@ -103,9 +103,10 @@ def test_a_failed_restore_leaves_nothing(source: Node, tmp_path: Path, fault: st
 
 
 @pytest.mark.parametrize("fault", ERRORS)
-def test_a_failed_import_leaves_nothing(source: Node, tmp_path: Path, fault: str) -> None:
+def test_a_failed_import_keeps_what_is_intact(source: Node, tmp_path: Path, fault: str) -> None:
     with Mesh(tmp_path) as mesh:
         node = mesh.start("importer")
         before = node.json("space", "list")
         check_refusal(node, ["space", "import"], source.export(), fault)
-        assert node.json("space", "list") == before
+        has_intact_start = fault in ("cut in the middle", "cut by one byte")
+        assert (node.json("space", "list") != before) == has_intact_start

@@ -230,6 +230,7 @@ async fn describe(api: &Api, mut person: aether_crdt::Person) -> Person {
         let is_this_node = node.peer == api.node().id();
         let member = members.iter().find(|member| member.peer == node.peer);
         let addresses = if is_this_node { Some(&own) } else { member.map(|of| &of.addresses) };
+        let with_id = |address: &aether_mesh::Multiaddr| address.clone().with_p2p(node.peer).ok();
         PersonNode {
             peer: node.peer,
             name: node.name,
@@ -237,7 +238,7 @@ async fn describe(api: &Api, mut person: aether_crdt::Person) -> Person {
             is_removed: node.is_removed,
             is_this_node,
             is_online: addresses.is_some(),
-            addresses: addresses.cloned().unwrap_or_default(),
+            addresses: addresses.into_iter().flatten().filter_map(with_id).collect(),
             _non_exhaustive: (),
         }
     });
