@@ -3,6 +3,8 @@
 #[cfg(feature = "net")]
 mod actor_slots;
 #[cfg(feature = "net")]
+mod authors;
+#[cfg(feature = "net")]
 mod contents;
 #[cfg(feature = "net")]
 mod copy;
@@ -39,11 +41,12 @@ mod tests;
 
 #[cfg(feature = "net")]
 pub use self::{
+    authors::Authorship,
     contents::{Contents, ContentsEvent, ContentsWatch},
     copy::CopyError,
     draft::{Draft, MergeError},
     exchange::{ChangeBatch, ChangeBatches},
     handle::{ChangeError, Document, DocumentError, Missed, PatchEvent, Patches},
     history::Revision,
-    lanes::{Lane, LaneError},
+    lanes::{Lane, LaneError, LastingLane},
 };

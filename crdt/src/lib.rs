@@ -108,13 +108,14 @@ pub use self::{
         Attachments,
     },
     documents::{
-        ChangeBatch, ChangeBatches, ChangeError, Contents, ContentsEvent, ContentsWatch, CopyError,
-        Document, DocumentError, Draft, Lane, LaneError, MergeError, Missed, PatchEvent, Patches,
-        Revision,
+        Authorship, ChangeBatch, ChangeBatches, ChangeError, Contents, ContentsEvent,
+        ContentsWatch, CopyError, Document, DocumentError, Draft, Lane, LaneError, LastingLane,
+        MergeError, Missed, PatchEvent, Patches, Revision,
     },
     log::proto::space::{Mode, Role},
     maps::{
-        AsKey, Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch, WriteError,
+        AsKey, Author, Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch,
+        WriteError,
     },
     partitioned::{
         CopyState, ParseCursorError, PartitionCopy, PartitionError, PartitionMember,

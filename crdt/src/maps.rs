@@ -2,6 +2,7 @@
 //!
 //! All four are one CRDT, [`map`](crate::proto::map), which the log applies as it stores entries.
 
+mod authors;
 mod counter;
 mod key;
 mod map;
@@ -13,7 +14,9 @@ mod watch;
 use aether_store::ReadError;
 use serde::{Serialize, de::DeserializeOwned};
 
+pub(crate) use self::authors::bylines_map;
 pub use self::{
+    authors::Author,
     counter::Counter,
     key::{AsKey, Key},
     map::{Map, MapBatch},

@@ -7,6 +7,7 @@
 //! | folder.rs, service.rs | what a node remembers |
 //! | calls.rs, serving.rs | requests between nodes |
 //! | catching_up.rs, expelling.rs | expelling a lost device without losing its writes |
+//! | introductions.rs | the names of authors, in any kind of space |
 //! | tending.rs | the task that makes spaces follow the cards |
 //! | handle.rs, linking.rs, recovery.rs, members.rs, invites.rs | the operations of users |
 
@@ -26,6 +27,8 @@ mod expelling;
 mod folder;
 #[cfg(feature = "net")]
 mod handle;
+#[cfg(feature = "net")]
+mod introductions;
 #[cfg(feature = "net")]
 mod invites;
 #[cfg(feature = "net")]

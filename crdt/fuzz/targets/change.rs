@@ -6,7 +6,7 @@
 use aether_crdt::proto::document::{
     ActorId,
     body::{Body, Settings},
-    change::derived,
+    change::{byline, derived, detached},
     content::TextUnit,
     weight::DEFAULT_LIMIT,
 };
@@ -41,6 +41,12 @@ fn chunk(data: &[u8]) -> Vec<u8> {
 fuzz_target!(|data: &[u8]| {
     if let Some((_, change)) = derived::read_op(data) {
         assert_eq!(derived::write_op(change), data);
+    }
+    if let Some((lane, change)) = detached::split_op(data) {
+        assert_eq!(detached::write_op(lane, change), data);
+    }
+    if let Some((_, guest)) = byline::read_op(data) {
+        assert!(data.ends_with(guest.as_bytes()));
     }
     let settings =
         Settings { actor: ActorId([9; 16]), unit: TextUnit::CodePoint, limit: DEFAULT_LIMIT };

@@ -3,13 +3,14 @@
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::{
-    ChangeError, Document, DocumentError, Lane, LaneError, Patches, lanes,
+    ChangeError, Document, DocumentError, Lane, LaneError, LastingLane, Patches, lanes,
+    names::blocking,
     open_document::OpenDocument,
     proto::{ActorId, ChangeHash, body::Committed, state::Origin},
     task::Command,
 };
 use crate::{
-    log::proto::{id::Position, store},
+    log::proto::{change::outline::changes_in, id::Position, store},
     replication::SpaceEvent,
 };
 
@@ -19,6 +20,9 @@ use crate::{
 pub struct ChangeBatch {
     /// Valid changes in Automerge's format, each after its dependencies.
     pub changes: Vec<Committed>,
+    /// The whole document as Automerge saves it, in place of the changes. Only the first batch of a
+    /// subscription that [allows it](ChangeBatches::or_snapshot) may have one.
+    pub snapshot: Option<Vec<u8>>,
     /// The document's version on this node.
     pub version: Vec<ChangeHash>,
 }
@@ -32,6 +36,7 @@ pub struct ChangeBatches {
     version: Vec<ChangeHash>,
     /// The last entry that the previous batch covers, if there was a batch.
     at: Option<Position>,
+    allows_snapshot: bool,
 }
 
 impl Document {
@@ -57,6 +62,54 @@ impl Document {
         self.run_durably(submit).await??
     }
 
+    /// Like [`submit`](Self::submit), for a lane that never ends. The changes are the lane's user's.
+    ///
+    /// # Errors
+    /// A change is invalid, or the changes can't be stored.
+    pub async fn submit_in(
+        &self,
+        lane: LastingLane,
+        changes: Vec<Vec<u8>>,
+    ) -> Result<(), LaneError> {
+        self.send(Command::UseFeed(lanes::own_feed(&self.space).await?)).await?;
+        let document = self.clone().for_guest(lane.guest.as_deref());
+        let submit = move |open_doc: &mut OpenDocument| {
+            Ok::<_, LaneError>(open_doc.submit_in(&lane, changes))
+        };
+        document.run_durably(submit).await??
+    }
+
+    /// Returns those of these changes that this node has stored, but that aren't in the document:
+    /// they were revoked, lost to a fork, or depend on a change that is missing.
+    ///
+    /// # Errors
+    /// The document can't be read.
+    pub async fn dropped(
+        &self,
+        mut changes: Vec<ChangeHash>,
+    ) -> Result<Vec<ChangeHash>, DocumentError> {
+        changes = self.run(move |open_doc| open_doc.lacking(changes)).await??;
+        if changes.is_empty() {
+            return Ok(changes);
+        }
+        let document = self.collection;
+        let stored = blocking(&self.space, move |space| {
+            let mut stored = Vec::new();
+            for change in &changes {
+                let spare = store::spare_with(space.storage(), &space.id(), &document, change)?;
+                stored.extend(spare.map(|_| *change));
+            }
+            store::visit_entries(space.storage(), document, |_, entry, _| {
+                let all = changes_in(entry, document).map(|(change, _)| change.hash);
+                stored.extend(all.filter(|hash| changes.contains(hash)));
+            })?;
+            Ok(stored)
+        });
+        // Some may have arrived meanwhile.
+        let stored = stored.await?;
+        self.run(move |open_doc| open_doc.lacking(stored)).await?
+    }
+
     /// Subscribes to the changes that a version lacks, now and in future. Hashes that this node
     /// doesn't know are ignored. Only changes that are durable on this node are delivered.
     ///
@@ -68,11 +121,25 @@ impl Document {
     ) -> Result<ChangeBatches, DocumentError> {
         let events = self.space.subscribe();
         let patches = self.patches().await?;
-        Ok(ChangeBatches { document: self.clone(), events, patches, version, at: None })
+        Ok(ChangeBatches {
+            document: self.clone(),
+            events,
+            patches,
+            version,
+            at: None,
+            allows_snapshot: false,
+        })
     }
 }
 
 impl ChangeBatches {
+    /// Lets the first batch be a snapshot, if that is smaller.
+    #[must_use]
+    pub const fn or_snapshot(mut self) -> Self {
+        self.allows_snapshot = true;
+        self
+    }
+
     /// Returns the first batch at once, even if it is empty, and later ones when the version has
     /// changed. A slow reader gets larger batches and misses nothing. Not cancel safe.
     ///
@@ -84,7 +151,9 @@ impl ChangeBatches {
                 self.wait_for_entry(at).await?;
             }
             let since = self.version.clone();
-            let read = move |open_doc: &mut OpenDocument| open_doc.changes_since(&since);
+            let may_be_snapshot = self.allows_snapshot && self.at.is_none();
+            let read =
+                move |open_doc: &mut OpenDocument| open_doc.changes_since(&since, may_be_snapshot);
             let (batch, at) = self.document.run_durably(read).await??;
             if self.at.replace(at).is_none() || batch.version != self.version {
                 self.version.clone_from(&batch.version);

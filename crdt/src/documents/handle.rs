@@ -60,6 +60,7 @@ pub struct Document {
     pub(super) collection: Collection,
     commands: mpsc::Sender<Command>,
     patches: EventSource<DocumentEvent>,
+    pub(super) guest: Option<Arc<str>>,
 }
 
 /// An update to a document's content.
@@ -205,7 +206,15 @@ impl Document {
         let collection = record.collection();
         let listing = Arc::new(Listing { space: space.clone(), record, collection });
         let (commands, patches) = task::get_or_spawn(&listing, &template);
-        Self { space, listing, template: Arc::new(template), collection, commands, patches }
+        Self {
+            space,
+            listing,
+            template: Arc::new(template),
+            collection,
+            commands,
+            patches,
+            guest: None,
+        }
     }
 
     /// Returns the document's name.
@@ -482,6 +491,8 @@ impl Document {
     ) -> Result<T, DocumentError> {
         let (reply, answer) = oneshot::channel();
         let listing = self.listing.clone();
+        let guest = self.guest.clone();
+        let action = move |open_doc: &mut OpenDocument| open_doc.run_as(guest.as_deref(), action);
         let run = move |open_doc: Result<&mut OpenDocument, DocumentError>| {
             // The task may not have heard of a deletion yet.
             let open_doc = open_doc.and_then(|open_doc| listing.check_present().map(|()| open_doc));

@@ -8,7 +8,7 @@ use aether_store::ReadError;
 use super::proto::{Change, ChangeHash, template::Template};
 use crate::{
     log::proto::{
-        change::outline::changes_in,
+        change::outline::{Form, chunks_in, turn_of},
         entry::Collection,
         id::EntryId,
         store::{self, DocumentLog, Source},
@@ -44,12 +44,13 @@ pub(super) fn read(
 ) -> Result<Vec<Revision>, ReadError> {
     let mut all: Vec<Revision> = Vec::new();
     let mut listed = BTreeMap::new();
-    let mut has_copies = false;
+    let mut may_have_rivals = false;
     store::visit_entries(space.storage(), *document, |_, entry, source| {
-        has_copies |= source == Source::Copy;
         let header = entry.header();
-        for (outline, chunk) in changes_in(entry, *document) {
-            let Ok(change) = Change::decode(chunk, &outline.actor) else { continue };
+        for (form, chunk) in chunks_in(entry, *document) {
+            may_have_rivals |= source == Source::Copy || form == Form::Detached;
+            let decoded = turn_of(chunk).map(|(actor, _)| Change::decode(chunk, &actor));
+            let Some(Ok(change)) = decoded else { continue };
             let index = *listed.entry(change.hash).or_insert(all.len());
             if index == all.len() {
                 all.push(Revision {
@@ -65,7 +66,7 @@ pub(super) fn read(
             all[index].counts |= source != Source::LosingBranch;
         }
     })?;
-    if has_copies {
+    if may_have_rivals {
         let counted = DocumentLog::read(space.storage(), *document)?.counted;
         all.iter_mut().for_each(|revision| revision.counts = counted.contains(&revision.change));
     }

@@ -7,7 +7,11 @@
 //! does. Leases only avoid conflicts. Safety doesn't depend on them, since each change is validated
 //! against its actor's earlier ones before it is signed.
 
+mod lasting;
+
 use aether_core::{Domain, wire::Writer};
+
+pub use self::lasting::LastingLane;
 
 use super::{
     ChangeError, DocumentError,
@@ -21,6 +25,11 @@ use crate::{
 
 /// Maximum number of lanes of one feed.
 pub(super) const MAX_LEASES: usize = 128;
+
+/// How many of those may be [lasting](LastingLane).
+const MAX_LASTING: usize = 96;
+/// The number of zero bits at the start of a holder's hash that mark its lease as lasting.
+const LASTING_BITS: u32 = 16;
 
 /// A holder's name lets it write in its lane, so only a hash of the name is replicated.
 const HOLDER: Domain = Domain::new("aether 2026-12 lane holder v1");
@@ -57,6 +66,12 @@ pub enum LaneError {
     /// The node's own edits or drafts of this document have reached the lane's slot.
     #[error("this node has used up its actors for the document: continue with a copy of it")]
     Exhausted,
+    /// The feed has given out all its lasting leases.
+    #[error("no lasting lane is left: write in a free lane")]
+    AllLeased,
+    /// The lane is another user's or another node's.
+    #[error("this is not a lane of this user: write the changes again in one that is")]
+    Foreign,
     /// A change is invalid. The changes before it were written.
     #[error("change {index} was refused")]
     Refused {
@@ -107,17 +122,26 @@ impl Leases {
     }
 
     pub(super) fn slot_of(&self, holder: &str) -> Option<u8> {
-        let holder = digest(holder);
+        self.find(digest(holder))
+    }
+
+    fn find(&self, holder: u64) -> Option<u8> {
         self.0.iter().find(|(_, other)| *other == holder).map(|(slot, _)| *slot)
     }
 
-    /// Leases the highest free slot, or else the one that was leased first.
-    fn add(&mut self, holder: &str) -> u8 {
+    /// Leases the highest free slot, or else the one that was leased first and isn't lasting.
+    fn add(&mut self, holder: u64) -> Result<u8, LaneError> {
+        let is_lasting = |holder: u64| holder.leading_zeros() >= LASTING_BITS;
+        let lasting = self.0.iter().filter(|(_, other)| is_lasting(*other));
+        if is_lasting(holder) && (lasting.count() >= MAX_LASTING || self.0.len() == MAX_LEASES) {
+            return Err(LaneError::AllLeased);
+        }
         let mut all = (0..=u8::MAX).rev().take(MAX_LEASES);
         let free = all.find(|slot| self.slots().all(|taken| taken != *slot));
-        let slot = free.unwrap_or_else(|| self.0.remove(0).0);
-        self.0.push((slot, digest(holder)));
-        slot
+        let oldest = self.0.iter().position(|(_, other)| !is_lasting(*other));
+        let slot = free.unwrap_or_else(|| self.0.remove(oldest.unwrap_or(0)).0);
+        self.0.push((slot, holder));
+        Ok(slot)
     }
 }
 
@@ -137,15 +161,19 @@ impl Space {
     /// [submit](super::Document::submit) changes to any document of the space. `holder` is a random
     /// name that the editor keeps. The lease is durable on return, and asking again returns it.
     ///
-    /// A lease ends when this node starts a new feed, as after a restore, or after 128 newer
-    /// leases. The holder must then lease again, and rewrite the changes that the document lacks.
+    /// A lease ends when this node starts a new feed, as after a restore, or once it is the oldest
+    /// of 128. The holder must then lease again, and rewrite the changes that the document lacks.
+    /// A [`LastingLane`] avoids that.
     /// Each lane lowers the limit of [drafts](super::Draft) by one.
     ///
     /// # Errors
     /// This node can't write to the space.
     pub async fn lease_lane(&self, holder: &str) -> Result<Lane, LaneError> {
+        self.lease(digest(holder)).await
+    }
+
+    async fn lease(&self, holder: u64) -> Result<Lane, LaneError> {
         let space = self.clone();
-        let holder = holder.to_owned();
         // In a task, so that the lock is held until the write is visible even if the caller leaves.
         let leasing = self.runtime().spawn(async move {
             let _guard = space.leasing().lock().await;
@@ -153,10 +181,10 @@ impl Space {
             let reader = space.clone();
             let read = tokio::task::spawn_blocking(move || Leases::read(&reader, &feed));
             let mut leases = read.await.map_err(|_| DocumentError::Closed)??;
-            if let Some(slot) = leases.slot_of(&holder) {
+            if let Some(slot) = leases.find(holder) {
                 return Ok(Lane { feed, slot });
             }
-            let slot = leases.add(&holder);
+            let slot = leases.add(holder)?;
             Leases::register(&space, &feed).set(&leases.0).await?;
             Ok(Lane { feed, slot })
         });

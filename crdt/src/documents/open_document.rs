@@ -1,5 +1,7 @@
 //! An open document: held in memory and kept up to date with the store.
 
+use std::collections::VecDeque;
+
 use aether_core::{
     Time,
     wire::{Reader, Writer as Bytes},
@@ -10,7 +12,7 @@ use super::{
     ChangeBatch, DocumentError, LaneError, MergeError,
     actor_slots::ActorSlots,
     draft::Branch,
-    lanes::Leases,
+    lanes::{LastingLane, Leases},
     limits,
     proto::{
         ActorId, ChangeHash,
@@ -26,7 +28,7 @@ use super::{
 };
 use crate::{
     log::proto::{
-        change::{derived, op::write_op, outline::Outline},
+        change::{byline, derived, detached, op::write_op, outline::Outline},
         entry::Collection,
         id::{FeedId, Position},
         time::Wall,
@@ -68,6 +70,8 @@ pub(super) struct OpenDocument {
     /// The size of the last snapshot, and of the local entries since, in bytes.
     snapshot_len: usize,
     new_bytes: usize,
+    /// Outputs that were taken from `state`, each with the operations to write for it.
+    outputs: VecDeque<(Output, Vec<Vec<u8>>)>,
     now: Time,
     wall: Wall,
 }
@@ -113,6 +117,7 @@ impl OpenDocument {
             own_slot: 0,
             snapshot_len: 0,
             new_bytes: 0,
+            outputs: VecDeque::new(),
             now,
             wall,
         };
@@ -204,19 +209,55 @@ impl OpenDocument {
         self.state.flush();
     }
 
-    /// Returns the next output of the document's state machine.
-    pub(super) fn poll_output(&mut self) -> Option<Output> {
-        self.state.poll_output()
+    /// Returns the next output of the document's state machine, with the operations to write.
+    pub(super) fn poll_output(&mut self) -> Option<(Output, Vec<Vec<u8>>)> {
+        self.take_outputs(None);
+        self.outputs.pop_front()
+    }
+
+    /// Encodes the new local changes. Those of the given actor are detached ones of its lane.
+    fn take_outputs(&mut self, lane: Option<(ActorId, &[u8])>) {
+        while let Some(output) = self.state.poll_output() {
+            let ops = match (&output, lane) {
+                (Output::Append(by, change), Some((actor, lane))) if *by == actor => {
+                    vec![detached::write_op(lane, &change.bytes)]
+                }
+                (Output::Append(by, change), _) => vec![self.op(by, &change.bytes)],
+                _ => Vec::new(),
+            };
+            self.outputs.push_back((output, ops));
+        }
     }
 
     /// Encodes a local change by actor `by` as an entry operation.
-    pub(super) fn op(&self, by: &ActorId, chunk: &[u8]) -> Vec<u8> {
+    fn op(&self, by: &ActorId, chunk: &[u8]) -> Vec<u8> {
         if *by != actor(&self.context, self.slot) && derived::actor(chunk).is_some() {
             return derived::write_op(chunk);
         }
         let mut slots = std::iter::once(self.slot).chain((0..=u8::MAX).rev());
         let slot = slots.find(|slot| actor(&self.context, *slot) == *by);
         write_op(slot.unwrap_or(self.slot), chunk)
+    }
+
+    /// Runs an action, and gives exactly its changes the guest's byline.
+    pub(super) fn run_as<T>(
+        &mut self,
+        guest: Option<&str>,
+        action: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let Some(guest) = guest else { return action(self) };
+        self.flush();
+        self.take_outputs(None);
+        let earlier = self.outputs.len();
+        let outcome = action(self);
+        self.flush();
+        self.take_outputs(None);
+        for (output, ops) in self.outputs.range_mut(earlier..) {
+            if let Output::Append(_, change) = output {
+                ops.insert(0, byline::write_op(&change.hash, guest));
+            }
+        }
+        outcome
     }
 
     /// Creates a draft with its own actor slot.
@@ -257,8 +298,31 @@ impl OpenDocument {
         if slot <= self.context.slots.last() {
             return Err(LaneError::Exhausted);
         }
-        let actor = actor(&self.context, slot);
+        self.adopt(actor(&self.context, slot), changes)
+    }
+
+    /// Accepts the changes of a lasting lane, up to the first invalid one.
+    pub(super) fn submit_in(
+        &mut self,
+        lane: &LastingLane,
+        changes: Vec<Vec<u8>>,
+    ) -> Result<(), LaneError> {
+        self.context.reserve_lanes()?;
+        let DocumentContext { space, collection, writer, slots, .. } = &self.context;
+        let actor = detached::actor(&space.id(), collection, &writer.feed.author, lane.suffix());
+        let slot = lane.slot_in(&writer.feed);
+        if slot.is_some_and(|slot| slot <= slots.last()) {
+            return Err(LaneError::Exhausted);
+        }
+        let is_detached = slot.is_none_or(|slot| !slots.is_lane(slot));
+        let adopted = self.adopt(actor, changes);
+        self.take_outputs(is_detached.then_some((actor, lane.suffix())));
+        adopted
+    }
+
+    fn adopt(&mut self, of_lane: ActorId, changes: Vec<Vec<u8>>) -> Result<(), LaneError> {
         for (index, change) in changes.into_iter().enumerate() {
+            let actor = derived::actor(&change).unwrap_or(of_lane);
             if let Some(outline) = Outline::of(&change).filter(|outline| outline.actor == actor) {
                 self.revive(outline.deps)?;
             }
@@ -268,18 +332,34 @@ impl OpenDocument {
         Ok(())
     }
 
-    /// Returns the changes that a version lacks, and the position of the last entry read.
+    /// Returns what a version lacks, and the position of the last entry read.
     pub(super) fn changes_since(
         &mut self,
         since: &[ChangeHash],
+        may_be_snapshot: bool,
     ) -> Result<(ChangeBatch, Position), DocumentError> {
         self.catch_up(self.now)?;
-        let version = self.version()?;
-        let changes = self.state.body().and_then(|body| body.changes_since(since).ok());
-        Ok((
-            ChangeBatch { changes: changes.ok_or(DocumentError::Broken)?, version },
-            self.log.position(),
-        ))
+        let mut batch =
+            ChangeBatch { changes: Vec::new(), snapshot: None, version: self.version()? };
+        let body = self.state.body().ok_or(DocumentError::Broken)?;
+        if may_be_snapshot {
+            batch.snapshot = body.snapshot_for(since).map_err(|_| DocumentError::Broken)?;
+        }
+        if batch.snapshot.is_none() {
+            batch.changes = body.changes_since(since).map_err(|_| DocumentError::Broken)?;
+        }
+        Ok((batch, self.log.position()))
+    }
+
+    /// Returns those of these changes that the document doesn't have.
+    pub(super) fn lacking(
+        &mut self,
+        mut changes: Vec<ChangeHash>,
+    ) -> Result<Vec<ChangeHash>, DocumentError> {
+        self.catch_up(self.now)?;
+        let body = self.state.body().ok_or(DocumentError::Broken)?;
+        changes.retain(|change| !body.index().contains(change));
+        Ok(changes)
     }
 
     /// Receives all stored entries that haven't been received yet.
@@ -416,14 +496,14 @@ fn actor(context: &DocumentContext, slot: u8) -> ActorId {
     ActorId::of(&context.space.id(), &context.collection, &context.writer.feed, slot)
 }
 
-/// A document snapshot, format version 2. One of version 1 may have skipped copies and derived
-/// changes, so its document is read from the entries once more.
+/// A document snapshot, format version 3. An earlier one may have skipped operations of later
+/// versions, so its document is read from the entries once more.
 ///
 /// | bytes | field |
 /// |---|---|
 /// | 1 | version |
 /// | 40, 1 | the local feed at the time, and its last actor slot |
-/// | 24 or more | the output of [`LogReader::bookmark`] |
+/// | 40 or more | the output of [`LogReader::bookmark`] |
 /// | rest | the output of [`Document::sleep`] |
 struct Snapshot<'a> {
     feed: FeedId,
@@ -433,7 +513,7 @@ struct Snapshot<'a> {
 }
 
 impl<'a> Snapshot<'a> {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
 
     fn encode(&self) -> Option<Vec<u8>> {
         let mut writer = Bytes::default();

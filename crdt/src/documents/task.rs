@@ -334,7 +334,7 @@ impl DocumentTask {
         }
         let mut open_doc = opened?;
         // Subscribers only receive updates made after opening.
-        while let Some(output) = open_doc.poll_output() {
+        while let Some((output, _)) = open_doc.poll_output() {
             debug_assert!(
                 !matches!(output, Output::Append(..)),
                 "opening a document produces no edits"
@@ -513,13 +513,12 @@ impl DocumentTask {
     fn drain(&mut self) {
         let Some(open_doc) = &mut self.open_doc else { return };
         let mut rollback = None;
-        while let Some(output) = open_doc.poll_output() {
+        while let Some((output, ops)) = open_doc.poll_output() {
             match output {
-                Output::Append(actor, change) => {
-                    let op = open_doc.op(&actor, &change.bytes);
-                    open_doc.add_new_bytes(op.len());
-                    self.unwritten.push_back(op);
-                    self.appended += 1;
+                Output::Append(..) => {
+                    open_doc.add_new_bytes(ops.iter().map(Vec::len).sum());
+                    self.appended += ops.len() as u64;
+                    self.unwritten.extend(ops);
                 }
                 Output::Patches(origin, patches) if !patches.is_empty() => {
                     // There may be no subscribers.

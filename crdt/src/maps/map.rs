@@ -4,7 +4,9 @@ use std::{fmt, marker::PhantomData, ops::Bound, ops::RangeBounds, sync::Arc};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{AsKey, Key, LookupError, Watch, WriteError, decode, encode, name::MapName};
+use super::{
+    AsKey, Author, Key, LookupError, Watch, WriteError, authors, decode, encode, name::MapName,
+};
 use crate::{
     log::proto::{
         entry::{Collection, Kind},
@@ -159,6 +161,34 @@ impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q>
     /// Each item may be a [`LookupError`].
     pub fn iter(&self) -> impl Iterator<Item = Result<(K, V), LookupError>> {
         self.scan(Keys::All)
+    }
+
+    /// Like [`write`](Self::write), and records the values' [author](Self::author): a guest of this
+    /// node, or else its own user. That costs a signature and a second key for each.
+    ///
+    /// # Errors
+    /// As for `write`.
+    pub async fn write_as(
+        &self,
+        mut batch: MapBatch<K, V, Q>,
+        guest: Option<&str>,
+    ) -> Result<(), WriteError> {
+        for index in 0..batch.edits.len() {
+            let byline =
+                authors::byline(&self.space, &batch.edits[index], guest.unwrap_or_default());
+            batch.edits.push(byline?);
+            tokio::task::coop::consume_budget().await;
+        }
+        self.write(batch).await
+    }
+
+    /// Returns who wrote the value that [`get`](Self::get) returns. Once a compaction has moved a
+    /// value, that is known only if it was written by [`write_as`](Self::write_as).
+    ///
+    /// # Errors
+    /// The store can't be read.
+    pub fn author(&self, key: &Q) -> Result<Option<Author>, LookupError> {
+        Ok(authors::read(&self.space, &self.collection, &key.key_bytes())?)
     }
 
     /// Watches for changes from now on, or after a position reached by an earlier watch.

@@ -13,6 +13,7 @@ use crate::{
         map::{self, Action, Edit, counter},
         space::Mode,
     },
+    maps::bylines_map,
     people::cards_map,
     replication::{OpenError, Space},
 };
@@ -89,7 +90,8 @@ async fn copy_content(from: &Space, to: &Space) -> Result<(), Cause> {
 /// Copies the maps, sets, counters and registers as of one moment. Blocks.
 fn copy_collections(from: &Space, to: &Space) -> Result<(), Cause> {
     let attachments = Collection::new(Kind::Map, NAMES_MAP);
-    let skipped = [*DELETED, *DOCUMENTS, *RECORDS, *KEPT_FILES, attachments, cards_map()];
+    let skipped =
+        [*DELETED, *DOCUMENTS, *RECORDS, *KEPT_FILES, attachments, cards_map(), bylines_map()];
     let rows = from.storage().snapshot(from.store().snapshot())?;
     let mut edits = Vec::new();
     let mut bytes = 0;

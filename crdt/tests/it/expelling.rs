@@ -9,14 +9,14 @@ use automerge::{AutoCommit, ROOT, transaction::Transactable as _};
 
 use crate::spaces::{node, until};
 
-async fn send(space: &Space, to: &Spaces) -> Space {
+pub(crate) async fn send(space: &Space, to: &Spaces) -> Space {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("archive");
     space.export(File::create(&path).unwrap(), |_| {}).await.unwrap();
     to.import(File::open(&path).unwrap()).await.unwrap().0
 }
 
-async fn device(mesh: &str) -> (Node, Spaces) {
+pub(crate) async fn device(mesh: &str) -> (Node, Spaces) {
     let node = node(mesh, None).await;
     let spaces = Spaces::open(&node).await.unwrap();
     (node, spaces)

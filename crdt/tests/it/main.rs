@@ -6,6 +6,8 @@
 mod archives;
 #[cfg(feature = "net")]
 mod attachments;
+#[cfg(feature = "net")]
+mod authors;
 mod chunks;
 #[cfg(feature = "net")]
 mod compaction;
@@ -14,7 +16,6 @@ mod document;
 mod documents;
 #[cfg(feature = "net")]
 mod embedding;
-#[cfg(feature = "net")]
 mod expelling;
 mod hostile;
 #[cfg(feature = "net")]

@@ -8,6 +8,7 @@ mod device;
 mod editor;
 mod network;
 mod private;
+mod rivals;
 mod rollbacks;
 
 use std::collections::{BTreeMap, BTreeSet};

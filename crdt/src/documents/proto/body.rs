@@ -344,6 +344,24 @@ impl Body {
         guarded(|| document.get_changes(&heads).iter().map(encode).collect())
     }
 
+    /// Returns the saved document, if that is less than the changes that a version lacks.
+    #[cfg(feature = "net")]
+    pub(crate) fn snapshot_for(&self, heads: &[ChangeHash]) -> Result<Option<Vec<u8>>, Broken> {
+        /// Saving takes long, so it isn't tried for fewer changes.
+        const MIN_CHANGES: usize = 64;
+        /// The size of a change of one keystroke.
+        const CHANGE_BYTES: usize = 96;
+        let Core::Idle(document) = &self.core else { return Err(Broken) };
+        let heads: Vec<_> = heads.iter().map(to_automerge).collect();
+        guarded(|| {
+            let lacking = document.get_changes_meta(&heads).len();
+            // A new copy has at most the template, and gains from compression in any case.
+            let is_new = lacking > 0 && lacking as u64 + 1 >= document.stats().num_changes;
+            let saved = (is_new || lacking >= MIN_CHANGES).then(|| document.save());
+            saved.filter(|saved| is_new || saved.len() < lacking * CHANGE_BYTES)
+        })
+    }
+
     /// Returns the applied changes that no other applied change depends on, ascending.
     pub fn heads(&self) -> Result<Vec<ChangeHash>, Broken> {
         let heads = match &self.core {

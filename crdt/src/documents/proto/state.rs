@@ -32,6 +32,7 @@
 mod log_reader;
 mod merge;
 mod rebuild;
+mod rivals;
 mod types;
 mod update;
 mod waiting;

@@ -51,10 +51,12 @@
 //!
 //! [`rules`]: crate::proto::document::rules
 
+pub mod byline;
 mod chunk;
 mod column;
 pub mod copy;
 pub mod derived;
+pub mod detached;
 pub mod op;
 pub(crate) mod outline;
 pub(crate) mod rewrite;

@@ -51,6 +51,7 @@ pub use self::{
 pub(crate) use self::{
     discarded::ends_dropping,
     private::{has_locked, opened_late},
+    restated::has_restated,
 };
 pub(crate) use self::{
     document_log::{DocumentLog, Source, visit_entries},

@@ -6,7 +6,7 @@ use aether_crdt::proto::{
     document::{
         ActorId, ChangeHash,
         body::Settings,
-        change::{copy::Assembler, derived},
+        change::{copy::Assembler, derived, detached},
         content::TextUnit,
         draft::Draft,
         edit::EditError,
@@ -50,7 +50,11 @@ pub(super) struct Editor {
     drafts: Vec<(Draft, char)>,
 }
 
-fn actor(feed: &FeedId, slot: u8) -> ActorId {
+pub(super) fn lane(feed: &FeedId, slot: u8) -> Vec<u8> {
+    [&feed.incarnation.to_be_bytes()[..], &[slot]].concat()
+}
+
+pub(super) fn actor(feed: &FeedId, slot: u8) -> ActorId {
     ActorId::of(&genesis().space_id(), &NOTE, feed, slot)
 }
 
@@ -179,6 +183,10 @@ impl Device {
         while let Some(output) = editor.state.poll_output() {
             let Output::Append(by, change) = output else { continue };
             let op = match (0..=self.slot).rfind(|slot| actor(&editor.feed, *slot) == by) {
+                // A lasting lane's changes take either form.
+                Some(slot) if change.hash.0[1] % 4 == 0 => {
+                    detached::write_op(&lane(&editor.feed, slot), &change.bytes)
+                }
                 Some(slot) => write_op(slot, &change.bytes),
                 None => derived::write_op(&change.bytes),
             };

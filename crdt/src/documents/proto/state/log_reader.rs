@@ -10,12 +10,12 @@ use aether_core::{
     wire::{Reader, WireError, Writer},
 };
 
-use super::{Document, Received};
+use super::{Document, Received, rivals::Rivals};
 use crate::{
     documents::proto::{ActorId, ChangeHash, template},
     log::proto::{
         change::{
-            copy, derived,
+            copy, derived, detached,
             op::read_op,
             outline::{Outline, Turn, changes_in, ops_in},
         },
@@ -54,6 +54,7 @@ pub struct LogReader {
     /// The changes that were received from copies.
     copied: BTreeMap<Turn, ChangeHash>,
     has_unread_copies: bool,
+    rivals: Rivals,
     is_stale: bool,
     bytes: usize,
 }
@@ -72,6 +73,7 @@ impl LogReader {
             is_full: false,
             copied: BTreeMap::new(),
             has_unread_copies: false,
+            rivals: Rivals::default(),
             is_stale: false,
             bytes: 0,
         }
@@ -109,10 +111,11 @@ impl LogReader {
             let some = store::changes(rows, &self.document, self.at).take(CHUNK);
             let some = some.collect::<Result<Vec<_>, _>>()?;
             for (at, local, tip) in &some {
-                if let Some(entry) = self.read_entry(rows, *local, *tip)?
-                    && !self.is_echo(state, &entry)
-                {
-                    self.receive_entry(now, state, *at, &entry);
+                if let Some(entry) = self.read_entry(rows, *local, *tip)? {
+                    self.is_stale |= self.rivals.note(*at, &entry, self.document);
+                    if !self.is_echo(state, &entry) {
+                        self.receive_entry(now, state, *at, &entry);
+                    }
                 }
                 self.at = *at;
             }
@@ -189,6 +192,12 @@ impl LogReader {
                 self.receive(now, state, at, &actor, chunk);
             } else if let Some((actor, chunk)) = derived::read_op(op) {
                 self.receive(now, state, at, &actor, chunk);
+            } else if let Some((actor, chunk)) =
+                detached::read_op(entry.header(), &self.document, op)
+                && !self.rivals.has_yielded(chunk)
+            {
+                self.is_stale |= self.displaces_copy(actor, chunk);
+                self.receive(now, state, at, &actor, chunk);
             }
         }
     }
@@ -209,7 +218,7 @@ impl LogReader {
         by: &ActorId,
         chunk: &[u8],
     ) {
-        // Malformed changes are never stored, and a document is reopened after an Automerge panic,
+        // Malformed changes have no effect, and a document is reopened after an Automerge panic,
         // so errors need no handling here.
         let received = state.receive(now, chunk, by, |_| true);
         if matches!(received, Ok(Received::Waiting | Received::Full)) {
@@ -247,13 +256,16 @@ impl LogReader {
         state: &mut Document,
         fresh: impl FnOnce() -> ActorId,
     ) -> Result<bool, B::Error> {
-        let counted = DocumentLog::read(rows, self.document)?.counted;
+        let DocumentLog { counted, yielded, last, .. } = DocumentLog::read(rows, self.document)?;
         let counts =
             |hash: &ChangeHash, by: &ActorId| *by == template::ACTOR || counted.contains(hash);
         let gone = state.forget_uncounted(counts);
         let is_moved = !gone.is_empty() && state.set_aside(&gone, fresh());
-        *self =
-            Self { own: self.own.take(), ..Self::new(self.space, self.document, self.own_feed) };
+        *self = Self {
+            own: self.own.take(),
+            rivals: Rivals::decided(last, yielded),
+            ..Self::new(self.space, self.document, self.own_feed)
+        };
         self.catch_up(now, rows, state)?;
         state.settle();
         Ok(is_moved)
@@ -294,6 +306,8 @@ impl LogReader {
     /// | 8 | position of the last entry read |
     /// | 8, 8 each | positions of earlier entries with unapplied changes |
     /// | 8, 56 each | changes from copies: actor, sequence number, hash |
+    /// | 8, 25 each | actors: id, highest sequence number, whether a change is detached |
+    /// | 8, 32 each | detached changes that yield to another |
     pub fn bookmark(&self) -> Option<Vec<u8>> {
         if self.is_stale || self.missing.len() > MAX_MISSING {
             return None;
@@ -307,6 +321,7 @@ impl LogReader {
         for ((actor, seq), hash) in &self.copied {
             writer.array(&actor.0).u64(*seq).array(&hash.0);
         }
+        self.rivals.write(&mut writer);
         Some(writer.finish())
     }
 
@@ -322,6 +337,7 @@ impl LogReader {
             let turn = (ActorId(reader.array()?), reader.u64()?);
             self.copied.insert(turn, ChangeHash(reader.array()?));
         }
+        self.rivals = Rivals::read(&mut reader)?;
         Ok((self, reader.rest()))
     }
 }

@@ -22,7 +22,7 @@ const VERSION: u8 = 3;
 const ACTOR: Domain = Domain::new("aether 2026-12 derived actor v1");
 
 /// The length of a chunk's magic number, checksum and type.
-const PREFIX: usize = 9;
+pub(super) const PREFIX: usize = 9;
 
 /// Returns the actor that a chunk states, and the one that the rest of the chunk yields.
 pub(crate) fn actors(chunk: &[u8]) -> Option<(ActorId, ActorId)> {

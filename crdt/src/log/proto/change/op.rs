@@ -8,8 +8,9 @@
 //! | 1 | the author's actor slot |
 //! | rest | the change's chunk |
 //!
-//! Version 2 is a [copy](super::copy), and version 3 a [derived change](super::derived). An
-//! operation of another version is stored and replicated, but not interpreted.
+//! Version 2 is a [copy](super::copy), 3 a [derived change](super::derived), 4 a
+//! [detached one](super::detached) and 5 a [byline](super::byline). An operation of another version
+//! is stored and replicated, but not interpreted.
 
 use super::{ActorId, Change, DecodeError};
 use crate::log::proto::{

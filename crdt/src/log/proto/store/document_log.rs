@@ -12,7 +12,7 @@ use crate::log::proto::{
     change::{
         ChangeHash,
         copy::Assembler,
-        outline::{Turn, changes_in, ops_in},
+        outline::{Form, Outline, Turn, chunks_in, ops_in},
     },
     entry::{Collection, Entry},
     id::Position,
@@ -75,6 +75,10 @@ pub(crate) struct DocumentLog {
     /// The changes that belong to the document, whether or not they can be applied.
     pub(crate) counted: BTreeSet<ChangeHash>,
     pub(crate) copied: BTreeMap<Turn, CopiedChange>,
+    /// The detached changes that yield to another.
+    pub(crate) yielded: BTreeSet<ChangeHash>,
+    /// The position of the last entry.
+    pub(crate) last: Position,
     /// All changes in copies, including those that yield to another.
     in_copies: BTreeSet<ChangeHash>,
     deps: BTreeSet<ChangeHash>,
@@ -85,10 +89,16 @@ impl DocumentLog {
     pub(crate) fn read<B: Base>(rows: &B, document: Collection) -> Result<Self, B::Error> {
         let mut log = Self::default();
         let mut direct = BTreeSet::new();
+        let mut detached = BTreeSet::new();
         visit_entries(rows, document, |at, entry, source| {
-            for (change, chunk) in changes_in(entry, document) {
+            log.last = at;
+            for (form, chunk) in chunks_in(entry, document) {
+                let Some(change) = Outline::of(chunk) else { continue };
                 match source {
                     Source::LosingBranch => return,
+                    Source::Direct if form == Form::Detached => {
+                        detached.insert((change.turn(), change.hash));
+                    }
                     Source::Direct => {
                         direct.insert(change.turn());
                         log.counted.insert(change.hash);
@@ -101,6 +111,13 @@ impl DocumentLog {
                 log.deps.extend(change.deps);
             }
         })?;
+        for (turn, hash) in detached {
+            if direct.insert(turn) {
+                log.counted.insert(hash);
+            } else if !log.counted.contains(&hash) {
+                log.yielded.insert(hash);
+            }
+        }
         log.copied.retain(|turn, _| !direct.contains(turn));
         log.counted.extend(log.copied.values().map(|copy| copy.hash));
         Ok(log)
@@ -115,7 +132,7 @@ impl DocumentLog {
 
     /// Whether the log has a change, so that copying it would be of no use.
     pub(super) fn has(&self, change: &ChangeHash) -> bool {
-        self.counted.contains(change) || self.in_copies.contains(change)
+        [&self.counted, &self.yielded, &self.in_copies].iter().any(|all| all.contains(change))
     }
 
     /// Returns the dependencies that the log lacks. A template's change is among them.

@@ -15,8 +15,8 @@ use aether_core::Domain;
 use super::{EntryStore, Source, changes, documents, visit_entries};
 use crate::log::proto::{
     change::{
-        ActorId, ChangeHash, derived, op,
-        outline::{Outline, Turn, changes_in, ops_in},
+        ActorId, ChangeHash, derived, detached, op,
+        outline::{Form, Outline, Turn, changes_in, chunks_in},
         rewrite::Rewriter,
     },
     entry::Collection,
@@ -67,8 +67,7 @@ struct Logged {
     outline: Outline,
     chunk: Vec<u8>,
     feed: FeedId,
-    /// A derived change has none.
-    slot: Option<u8>,
+    form: Form,
     /// Whether it is in any entry that isn't on a losing branch.
     counts: bool,
 }
@@ -144,7 +143,7 @@ impl<R: Rows> EntryStore<R> {
             let theirs = rewrite(space, document, &log, &rival);
             let shared = theirs
                 .keys()
-                .filter(|index| ours.contains_key(*index) && log[**index].slot.is_some());
+                .filter(|index| ours.contains_key(*index) && log[**index].form != Form::Derived);
             let shared: BTreeSet<usize> = shared.copied().collect();
             let [we_wait, they_wait] = [&ours, &theirs]
                 .map(|all| !shared.iter().any(|index| taken.contains(&all[index].turn)));
@@ -160,17 +159,14 @@ impl<R: Rows> EntryStore<R> {
     fn logged(&self, document: Collection) -> Result<Vec<Logged>, R::Error> {
         let mut log = BTreeMap::new();
         visit_entries(&self.rows, document, |_, entry, source| {
-            for op in ops_in(entry, document) {
-                let authored = op::read_op(op);
-                let chunk = authored.map(|(_, chunk)| chunk);
-                let Some(chunk) = chunk.or_else(|| Some(derived::read_op(op)?.1)) else { continue };
+            for (form, chunk) in chunks_in(entry, document) {
                 let Some(outline) = Outline::of(chunk) else { continue };
                 let logged =
                     log.entry((outline.start_op, outline.hash)).or_insert_with(|| Logged {
                         outline,
                         chunk: chunk.to_vec(),
                         feed: entry.header().feed(),
-                        slot: authored.map(|(slot, _)| slot),
+                        form,
                         counts: false,
                     });
                 logged.counts |= source != Source::LosingBranch;
@@ -184,8 +180,9 @@ impl<R: Rows> EntryStore<R> {
 /// Returns the dependencies that they wait for.
 fn retain_complete(log: &mut Vec<Logged>) -> BTreeSet<ChangeHash> {
     // The template is in no entry. It is what the earliest changes depend on.
-    let first =
-        log.iter().position(|change| change.slot.is_some() && !change.outline.deps.is_empty());
+    let first = log
+        .iter()
+        .position(|change| change.form != Form::Derived && !change.outline.deps.is_empty());
     let earliest = log.iter().take(first.map_or(log.len(), |first| first + 1));
     let mut complete: BTreeSet<ChangeHash> =
         earliest.flat_map(|change| &change.outline.deps).copied().collect();
@@ -209,19 +206,29 @@ fn rewrite(
 ) -> BTreeMap<usize, Rewritten> {
     let mut rewriter = Rewriter::default();
     let mut all = BTreeMap::new();
-    for (index, Logged { outline, chunk, feed, slot, counts }) in log.iter().enumerate() {
+    // An actor that goes on in detached changes keeps one heir.
+    let mut heirs = BTreeMap::new();
+    for (index, Logged { outline, chunk, feed, form, counts }) in log.iter().enumerate() {
         // A derived change may be on the branches of several feeds.
-        let is_on_branch = !counts && (*feed == losing.feed || slot.is_none());
+        let is_on_branch = !counts && (*feed == losing.feed || *form == Form::Derived);
         if !is_on_branch && !outline.deps.iter().any(|dep| rewriter.has_replaced(dep)) {
             continue;
         }
-        let feed = losing.rescue_feed(feed);
-        let actor = slot.map(|slot| ActorId::of(space, &document, &feed, slot));
+        let (feed, form) = *heirs.entry(outline.actor).or_insert((losing.rescue_feed(feed), *form));
+        let lane = [&feed.incarnation.to_be_bytes()[..], &outline.actor.0].concat();
+        let actor = match form {
+            Form::Slot(slot) => Some(ActorId::of(space, &document, &feed, slot)),
+            Form::Detached => Some(detached::actor(space, &document, &feed.author, &lane)),
+            Form::Derived => None,
+        };
         if let Some(chunk) = rewriter.rewrite(outline, chunk, actor)
             && let Some(new) = Outline::of(&chunk)
         {
-            let op =
-                slot.map_or_else(|| derived::write_op(&chunk), |slot| op::write_op(slot, &chunk));
+            let op = match form {
+                Form::Slot(slot) => op::write_op(slot, &chunk),
+                Form::Detached => detached::write_op(&lane, &chunk),
+                Form::Derived => derived::write_op(&chunk),
+            };
             all.insert(index, Rewritten { turn: new.turn(), feed, op });
         }
     }

@@ -24,6 +24,15 @@ pub(super) fn origin_row(at: Position) -> Vec<u8> {
     [&[ORIGINS][..], &at.as_number().to_be_bytes()].concat()
 }
 
+/// Whether any of a key's values was written by another entry first.
+#[cfg(feature = "net")]
+pub(crate) fn has_restated<B: crate::log::proto::rows::Base>(
+    rows: &B,
+    alive: &map::Alive,
+) -> Result<bool, B::Error> {
+    alive.positions().try_fold(false, |has, at| Ok(has || rows.get(&origin_row(at))?.is_some()))
+}
+
 /// Reads the position up to which entries are checked.
 pub(super) fn read<R: Rows>(rows: &R) -> Result<Option<Position>, R::Error> {
     Ok(rows.get(&CHECKED)?.map(|value| layout::read_header(&value).0))
