@@ -45,13 +45,13 @@ pub use aether_node_api::evm::ChainQuery;
 pub use aether_node_api::evm::NewChain;
 pub use aether_node_api::{
     access::{Revoked, Roll, RollMember, Token},
-    apps::{App, AppGrant, AppInvite, AppRequest, AppResource, AppSource, AppTicket},
+    apps::{App, AppGrant, AppInvite, AppLink, AppRequest, AppResource, AppSource, AppTicket},
     attachments::{Attachment, AttachmentPage},
     blobs::{Blob, BlobAdded, BlobEvent, BlobFile, BlobPin, BlobUploaded, BlobsHeld},
     diagnostics::{AuditEntry, AuditKind, AuditLog, LogLevel},
     documents::{
-        Document, DocumentAction, DocumentChange, DocumentCopy, DocumentEvent, DocumentOrigin,
-        DocumentPatch, DocumentSplice, DocumentTurn, DocumentVersion,
+        AuthoredChange, Document, DocumentAction, DocumentChange, DocumentCopy, DocumentEvent,
+        DocumentOrigin, DocumentPatch, DocumentSplice, DocumentTurn, DocumentVersion,
         presence::{PresenceEvent, Present},
     },
     groups::{
@@ -114,7 +114,7 @@ pub use aether_node_api::{
         SpaceCompacted, SpaceContents, SpaceEvent, SpaceGrant, SpaceImported, SpaceInvite,
         SpaceMember, SpaceMembers, SpaceMode, SpaceParticipant, SpacePeer, SpacePeople,
         SpaceProblem, SpaceRole, SpaceStanding, SpaceStatus, SpaceSync, SpaceTicket, SpaceTip,
-        Spaces,
+        SpaceUser, Spaces,
     },
     topics::{Published, TopicArrival, TopicArrivals, TopicEvent, TopicHop, TopicStatus, Topics},
 };

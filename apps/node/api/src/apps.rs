@@ -18,7 +18,7 @@ pub struct App {
     /// The node that its files come from.
     #[schema(value_type = String)]
     pub publisher: PeerId,
-    /// What is served.
+    /// What is served to the node's user.
     pub source: AppSource,
     /// The folder that the app is developed in, if that was given.
     pub project: Option<String>,
@@ -28,6 +28,17 @@ pub struct App {
     pub requests: Vec<AppRequest>,
     /// The visitors who have a valid invite.
     pub guests: Vec<String>,
+    /// What the user has denied it, each as `KIND:NAME`.
+    #[serde(default)]
+    pub denied: Vec<String>,
+    /// What visitors' pages ask for, and it may not use. A visitor can ask for anything.
+    #[serde(default)]
+    pub visitor_requests: Vec<String>,
+    /// The id of the files that visitors get, once there is a release.
+    pub release: Option<String>,
+    /// Whether the node installs the publisher's new releases by itself.
+    #[serde(default)]
+    pub is_following: bool,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),
@@ -75,6 +86,10 @@ pub enum AppResource {
     Chain,
     /// The results of a pipeline, which can only be read.
     Pipeline,
+    /// Creating and joining spaces, which only this app then uses. This kind has no name.
+    Spaces,
+    /// Inviting people to the app's spaces, and expelling them. This kind has no name.
+    Invites,
 }
 
 impl fmt::Display for AppResource {
@@ -119,12 +134,23 @@ pub struct AppRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AppTicket {
-    /// The ticket, as text.
+    /// The ticket, as text. To open an app, its link does too.
     #[schema(example = "app-...")]
     pub ticket: String,
     /// The name under which to serve the app. Default: the publisher's.
     #[serde(default)]
     pub name: Option<String>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// The lasting link of an app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AppLink {
+    /// The link. Whoever has it gets the app's current and later tickets.
+    #[schema(example = "applink-...")]
+    pub link: String,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),

@@ -80,6 +80,19 @@ pub struct DocumentChange {
     pub counts: bool,
 }
 
+/// A change with the person or guest who made it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuthoredChange {
+    /// The change.
+    #[serde(flatten)]
+    pub change: DocumentChange,
+    /// Who made it. An older node doesn't say.
+    pub user: Option<crate::spaces::SpaceUser>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
 /// A document update. Each variant is sent as a server-sent event named after the variant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]

@@ -3,6 +3,7 @@
 mod client;
 mod sharing;
 mod standing;
+mod users;
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,7 @@ pub use self::{
         SpacePeople, SpaceRequest,
     },
     standing::{SpaceEvent, SpaceProblem, SpaceStanding},
+    users::SpaceUser,
 };
 
 /// The node's spaces.

@@ -9,6 +9,7 @@
 //! | module | job |
 //! |---|---|
 //! | `json_cases` | generated JSON values for tests |
+//! | `users` | who makes a request, and who made an edit |
 //! | `spaces` | replicated state that converges, and its maps |
 //! | `documents` | texts and presence in spaces |
 //! | `attachments` | files in spaces |
@@ -27,6 +28,7 @@ mod json_cases;
 pub mod people;
 pub mod pmaps;
 pub mod spaces;
+pub mod users;
 
 use aether_crdt::Spaces;
 use aether_node_frame::feature::{Opening, Startup};

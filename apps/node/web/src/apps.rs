@@ -2,40 +2,50 @@
 //!
 //! An app's pages call the API's ordinary routes through a WebSocket, as far as the user has
 //! granted them. In reading order: [`registry`], what is stored; [`grants`], what a grant allows;
-//! [`origin`], what a page can reach; [`ticket`], how an app gets to other nodes.
+//! [`origin`], what a page can reach; [`ticket`] and [`following`], how an app gets to other nodes;
+//! [`edge`], how visitors reach a node at home.
 
 pub mod cli;
 pub(crate) mod commands;
 pub mod config;
 mod doctor;
+mod edge;
 pub mod folder;
+mod following;
 mod grants;
+mod guests;
+mod link;
 mod listener;
 mod origin;
 mod pins;
 mod registry;
+mod releases;
 mod routes;
 mod sharing;
 mod ticket;
+mod urls;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use aether_crdt::Spaces;
-use aether_mesh::{Node, identity};
+use aether_mesh::{Incoming, Node, Stream, identity};
 use aether_node_api::{diagnosis::Finding, problem::Problem};
 use aether_node_chains::groups::Groups;
 use aether_node_frame::{
     feature::{Endpoint, Feature, Report, Startup},
-    server::{self, Routes},
+    server::{self, Listeners, Routes},
     settings,
 };
 use axum::http::StatusCode;
 use data_encoding::HEXLOWER;
 use futures::future::{BoxFuture, FutureExt as _};
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, task::JoinSet};
 
 pub use self::registry::stored_access;
-use self::{listener::Sockets, origin::Origins, registry::Registry, sharing::Resources};
+use self::{
+    config::AppsSettings, listener::Sockets, origin::Origins, pins::Pin, registry::Registry,
+    sharing::Resources, urls::Urls,
+};
 
 type Api = server::Api<AppsFeature>;
 
@@ -45,13 +55,24 @@ const WALLET: &str = "wallet";
 /// How long the node searches for a peer that has an app's file. Somebody is waiting.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(crate) struct AppsFeature {
+pub(crate) struct AppsFeature(Arc<AppHost>);
+
+/// What the routes, the origins and the tasks of apps share.
+pub(crate) struct AppHost {
     node: Node,
-    registry: Arc<Registry>,
+    registry: Registry,
     resources: Resources,
     urls: Urls,
     /// Held by requests that change pins or spaces along with the registry.
     turn: Mutex<()>,
+}
+
+impl Deref for AppsFeature {
+    type Target = AppHost;
+
+    fn deref(&self) -> &AppHost {
+        &self.0
+    }
 }
 
 impl AppsFeature {
@@ -61,19 +82,32 @@ impl AppsFeature {
         spaces: &Spaces,
         groups: &Groups,
     ) -> anyhow::Result<Self> {
-        let registry = Arc::new(Registry::open(&start.settings.node.data)?);
+        let settings: AppsSettings = start.settings.section()?;
         let api: settings::Api = start.settings.section()?;
-        let sockets = Sockets::bind(&start.settings.section()?, start.listeners).await?;
+        let sockets = Sockets::bind(&settings, start.listeners).await?;
         let urls = Urls {
             scheme: if api.is_tls() { "https" } else { "http" },
             public: sockets.urls.clone(),
+            edge: settings.edge().map_err(anyhow::Error::msg)?.map(edge::EdgeLink::new),
             needs_invite: api.auth == settings::Auth::Token,
+            has_local_guests: start.settings.node.preset == settings::Preset::Local,
         };
-        let origins = Arc::new(Origins::new(start, Arc::clone(&registry), urls.clone())?);
+        let host = Arc::new(AppHost {
+            node: start.node.clone(),
+            registry: Registry::open(&start.settings.node.data, |app| {
+                Pin::Published.list(&start.node.blobs(), app).pop()
+            })?,
+            resources: Resources { spaces: spaces.clone(), groups: groups.clone() },
+            urls,
+            turn: Mutex::default(),
+        });
+        let origins = Arc::new(Origins::new(start, Arc::clone(&host))?);
         start.server.mount_hosts(origin::is_for_app, origins.local_router());
+        edge::pass_visitors_on(start, &settings, sockets.tls.clone()).await?;
+        edge::take_visitors(&host, &origins, start.listeners).await?;
+        following::start(&host, start.listeners).await?;
         sockets.serve(&origins, start.listeners);
-        let resources = Resources { spaces: spaces.clone(), groups: groups.clone() };
-        Ok(Self { node: start.node.clone(), registry, resources, urls, turn: Mutex::default() })
+        Ok(Self(host))
     }
 }
 
@@ -93,25 +127,28 @@ impl Feature for AppsFeature {
     }
 }
 
-/// Where browsers find apps.
-#[derive(Clone)]
-struct Urls {
-    /// The API's scheme.
-    scheme: &'static str,
-    /// The origins of the listeners for visitors, by app.
-    public: BTreeMap<String, String>,
-    /// Whether an invite is needed at the API's port too, since reaching it proves nothing.
-    needs_invite: bool,
+/// Runs a task until the node is told to stop.
+fn run_until_stop(listeners: &mut Listeners, task: impl Future<Output = ()> + Send + 'static) {
+    let stop = listeners.stop();
+    listeners.spawn(async {
+        tokio::select! {
+            () = task => {}
+            () = stop => {}
+        }
+    });
 }
 
-impl Urls {
-    /// Returns an origin at the API's port. That port is taken from the `Host` of a request, so
-    /// that it is right through a tunnel too.
-    fn local(&self, app: Option<&str>, host: &str) -> String {
-        let port = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
-        let label = app.map(|app| format!("{app}.")).unwrap_or_default();
-        format!("{}://{label}localhost{port}", self.scheme)
+/// Serves each of the accepted streams, up to `limit` at a time.
+async fn serve_streams<F>(mut incoming: Incoming, limit: usize, serve: impl Fn(Stream) -> F)
+where
+    F: Future<Output = Option<()>> + Send + 'static,
+{
+    let mut tasks = JoinSet::new();
+    while let Some(stream) = incoming.next().await {
+        while tasks.try_join_next().is_some() {}
+        if tasks.len() < limit {
+            tasks.spawn(serve(stream));
+        }
     }
 }
 

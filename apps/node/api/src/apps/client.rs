@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 
-use super::{App, AppInvite, AppSource, AppTicket};
+use super::{App, AppInvite, AppLink, AppSource, AppTicket};
 use crate::client::{Client, ClientError, TIMEOUT};
 
 impl Client {
@@ -35,7 +35,24 @@ impl Client {
         self.json(self.request(Method::POST, &["apps", app, "ticket"], &[])?.timeout(TIMEOUT)).await
     }
 
-    /// Fetches and serves the app of a ticket.
+    /// Returns the link by which other nodes get an app's releases.
+    pub async fn app_link(&self, app: &str) -> Result<AppLink, ClientError> {
+        self.json(self.request(Method::GET, &["apps", app, "link"], &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Keeps an app at its current release.
+    pub async fn unfollow_app(&self, app: &str) -> Result<App, ClientError> {
+        let request = self.request(Method::DELETE, &["apps", app, "following"], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Denies what an app asks for, until it is granted.
+    pub async fn deny_app(&self, app: &str, what: &str) -> Result<App, ClientError> {
+        let request = self.request(Method::PUT, &["apps", app, "denials", what], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Fetches and serves the app of a ticket, or follows that of a link.
     pub async fn open_app(&self, ticket: &str, name: Option<&str>) -> Result<App, ClientError> {
         let body = AppTicket {
             ticket: ticket.to_owned(),

@@ -3,8 +3,8 @@
 use reqwest::Url;
 
 use super::{
-    Document, DocumentChange, DocumentCopy, DocumentEvent, DocumentSplice, DocumentTurn,
-    DocumentVersion,
+    AuthoredChange, Document, DocumentChange, DocumentCopy, DocumentEvent, DocumentSplice,
+    DocumentTurn, DocumentVersion,
 };
 use crate::client::{Client, ClientError, Events, TIMEOUT};
 
@@ -113,6 +113,15 @@ impl Client {
         space: &str,
         document: &str,
     ) -> Result<Vec<DocumentChange>, ClientError> {
+        self.json(self.http.get(self.document_url(space, document, Some("history"))?)).await
+    }
+
+    /// Like [`document_history`](Self::document_history), with the people and guests behind it.
+    pub async fn document_history_with_users(
+        &self,
+        space: &str,
+        document: &str,
+    ) -> Result<Vec<AuthoredChange>, ClientError> {
         self.json(self.http.get(self.document_url(space, document, Some("history"))?)).await
     }
 

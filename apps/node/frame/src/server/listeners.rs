@@ -76,21 +76,37 @@ pub async fn serve_http<F>(
 ) where
     F: Future<Output = Result<Response, Infallible>> + Send + 'static,
 {
+    let answer = |request| {
+        accepted.set_established();
+        answer(request)
+    };
+    serve_http_until(stream, accepted.peer(), accepted.stopping(), answer).await;
+}
+
+/// Like [`serve_http`], for a stream that no listener has accepted.
+pub async fn serve_http_until<F>(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    peer: impl std::fmt::Display,
+    stop: impl Future<Output = ()>,
+    answer: impl Fn(Request<Incoming>) -> F,
+) where
+    F: Future<Output = Result<Response, Infallible>> + Send + 'static,
+{
     let (upgrades, mut upgraded) = mpsc::channel(1);
     let service = service_fn(move |mut request: Request<Incoming>| {
-        accepted.set_established();
         request.extensions_mut().insert(Upgrades(upgrades.clone()));
         answer(request)
     });
     let builder = aether_listener::http::http1_builder();
     let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
-    let stop = accepted.stopping();
-    let served = aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
+    let stop = futures::FutureExt::shared(stop);
+    let served =
+        aether_listener::http::drive(connection, stop.clone(), |open| open.graceful_shutdown());
     if let Err(error) = served.await {
-        tracing::debug!(peer = %accepted.peer(), %error, "connection failed");
+        tracing::debug!(%peer, %error, "connection failed");
     }
     tokio::select! {
         () = async { if let Some(protocol) = upgraded.recv().await { protocol.await } } => {}
-        () = accepted.stopping() => {}
+        () = stop => {}
     }
 }

@@ -106,6 +106,9 @@ pub const RELEASES: &[Release] = &[
         follows_recoveries: false,
         has_new_rules: false,
         lacks_settings: &[
+            "apps.edge",
+            "apps.edge_for",
+            "apps.edge_listen",
             "attachments",
             "bandwidth",
             "cluster.first_secret",
@@ -123,6 +126,7 @@ pub const RELEASES: &[Release] = &[
             MEMPOOLS,
             SPACES,
             PRIVATE,
+            "apps with the grants `spaces` or `invites`: that release doesn't start with one",
             "going back while new rules wait for a quorum: that release doesn't wait",
         ],
     },

@@ -11,6 +11,7 @@ use std::{
     path::Path,
 };
 
+use aether_node_api::documents::AuthoredChange;
 use aether_node_api::{
     client::ClientError,
     documents::{DocumentTurn, DocumentVersion},
@@ -197,7 +198,7 @@ fn nearly_full(space: &str, name: &str, written: &DocumentVersion) -> Option<Str
 
 async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
     let node = connect(common, doc)?;
-    let changes = node.client.document_history(&doc.space, &doc.name).await;
+    let changes = node.client.document_history_with_users(&doc.space, &doc.name).await;
     let changes = node.explain(changes)?;
     if common.output == Output::Json {
         return Ok(output::json(&changes)?);
@@ -208,7 +209,17 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
     }
     let names = members::names(&node, &doc.space).await;
     let mut table = output::table(&["TIME", "AUTHOR", "OPERATIONS", "CHANGE"]);
-    for change in &changes {
+    for AuthoredChange { change, user, .. } in &changes {
+        let device = names.get(&change.author).cloned();
+        let author = match user.as_ref().filter(|user| user.id != change.author.to_string()) {
+            Some(user) if user.is_guest => format!(
+                "{}, guest of {}",
+                user.name,
+                device.unwrap_or_else(|| user.node.to_string())
+            ),
+            Some(user) => device.unwrap_or_else(|| format!("{} ({})", user.name, user.node)),
+            None => change.author.to_string(),
+        };
         let hash = change.change.get(..DIGITS).unwrap_or(&change.change);
         let hash = match change.counts {
             true => Cell::new(hash),
@@ -219,7 +230,7 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         };
         table.add_row([
             Cell::new(output::sanitize(&change.time)),
-            names.get(&change.author).map_or(Cell::new(change.author), Cell::new),
+            Cell::new(output::sanitize(&author)),
             Cell::new(change.operations),
             hash,
         ]);

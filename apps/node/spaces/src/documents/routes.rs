@@ -3,6 +3,7 @@
 //!
 //! Open documents have their own task and threads, so these handlers never block.
 
+mod authors;
 mod changes;
 mod content;
 mod copy;
@@ -28,7 +29,9 @@ use aether_crdt::{
 };
 use aether_mesh::{access::Role, identity::peer_id};
 use aether_node_api::{
-    documents::{Document, DocumentChange, DocumentSplice, DocumentTurn, DocumentVersion},
+    documents::{
+        AuthoredChange, Document, DocumentChange, DocumentSplice, DocumentTurn, DocumentVersion,
+    },
     errors::error_chain,
     problem::Problem,
 };
@@ -44,7 +47,10 @@ use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::Api;
-use crate::spaces::routes::{open, write_problem};
+use crate::{
+    spaces::routes::{open, write_problem},
+    users::{Caller, Users},
+};
 
 /// Maximum number of splices per request.
 const MAX_SPLICES: usize = 4_096;
@@ -59,6 +65,7 @@ pub(super) fn table() -> Routes {
         .reader(routes!(show))
         .reader(routes!(text))
         .reader(routes!(history))
+        .reader(routes!(authors::authors))
         .reader(routes!(events::events))
         .reader(routes!(changes::follow))
         .writer(routes!(changes::lease))
@@ -184,6 +191,7 @@ async fn replace(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
     Query(BaseQuery { base }): Query<BaseQuery>,
+    caller: Caller,
     headers: HeaderMap,
     body: String,
 ) -> Result<Json<DocumentVersion>, Problem> {
@@ -192,7 +200,8 @@ async fn replace(
     let _permit = api.work_permit().await?;
     let _guard = api.lock_if_conditional(&headers).await;
     let names_version = version.is_some() || headers.contains_key(header::IF_MATCH);
-    let handle = open_to_write(&api, &space, &document, names_version).await?;
+    let handle =
+        open_to_write(&api, &space, &document, names_version).await?.for_guest(caller.guest());
     let base = version.or(etag::check(&handle, &headers).await?);
     let is_empty = body.is_empty();
     handle.replace_text(TEXT, base, body).await.map_err(|error| match error {
@@ -231,6 +240,7 @@ async fn splice(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
     headers: HeaderMap,
+    caller: Caller,
     Json(splices): Json<Vec<DocumentSplice>>,
 ) -> Result<Json<DocumentVersion>, Problem> {
     if splices.len() > MAX_SPLICES {
@@ -239,7 +249,8 @@ async fn splice(
     }
     let _guard = api.lock_if_conditional(&headers).await;
     let names_version = headers.contains_key(header::IF_MATCH);
-    let handle = open_to_write(&api, &space, &document, names_version).await?;
+    let handle =
+        open_to_write(&api, &space, &document, names_version).await?.for_guest(caller.guest());
     etag::check(&handle, &headers).await?;
     let size = |splice: &DocumentSplice| splice.delete.saturating_add(splice.insert.len());
     let size = splices.iter().map(size).fold(0, usize::saturating_add);
@@ -290,9 +301,10 @@ fn splice_error(number: usize, error: EditError) -> EditError {
     ))]
 async fn undo(
     State(api): State<Api>,
+    caller: Caller,
     Path((space, document)): Path<(String, String)>,
 ) -> Result<Json<DocumentTurn>, Problem> {
-    undo_or_redo(&api, &space, &document, Handle::undo).await
+    undo_or_redo(&api, &caller, &space, &document, Handle::undo).await
 }
 
 /// Durably redoes the last undone edit, if nothing has been edited on this node since.
@@ -309,18 +321,20 @@ async fn undo(
     ))]
 async fn redo(
     State(api): State<Api>,
+    caller: Caller,
     Path((space, document)): Path<(String, String)>,
 ) -> Result<Json<DocumentTurn>, Problem> {
-    undo_or_redo(&api, &space, &document, Handle::redo).await
+    undo_or_redo(&api, &caller, &space, &document, Handle::redo).await
 }
 
 async fn undo_or_redo(
     api: &Api,
+    caller: &Caller,
     space: &str,
     document: &str,
     action: impl AsyncFnOnce(&Handle) -> Result<bool, ChangeError>,
 ) -> Result<Json<DocumentTurn>, Problem> {
-    let handle = open_document(api, space, document).await?;
+    let handle = open_document(api, space, document).await?.for_guest(caller.guest());
     let done = action(&handle).await.map_err(|error| match error {
         // A large undo is split to stay within the size limit per edit, so `TooLarge` means that
         // the document is full.
@@ -339,7 +353,7 @@ async fn undo_or_redo(
         ("document" = String, Path, description = "The document's name, percent-encoded."),
     ),
     responses(
-        (status = 200, body = Vec<DocumentChange>),
+        (status = 200, body = Vec<AuthoredChange>),
         (status = 404, description = "No such space.", body = Problem),
         (status = 500, description = "The stored data can't be read.", body = Problem),
         (status = 503, description = "Overloaded or shutting down.", body = Problem),
@@ -347,11 +361,21 @@ async fn undo_or_redo(
 async fn history(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
-) -> Result<Json<Vec<DocumentChange>>, Problem> {
+) -> Result<Json<Vec<AuthoredChange>>, Problem> {
     let _permit = api.work_permit().await?;
     let document = open_document(&api, &space, &document).await?;
     let all = document.history().await.map_err(read_problem)?;
-    Ok(Json(sort_causally(all).into_iter().map(describe).collect()))
+    let mut users = Users::of(&open(&api.spaces, &space).await?);
+    let mut by_change = BTreeMap::new();
+    for one in document.authors().await.map_err(read_problem)? {
+        by_change.insert(one.change, users.author(&one.author).await);
+    }
+    let with_user = |revision: Revision| AuthoredChange {
+        user: by_change.remove(&revision.change),
+        change: describe(revision),
+        _non_exhaustive: (),
+    };
+    Ok(Json(sort_causally(all).into_iter().map(with_user).collect()))
 }
 
 /// Sorts changes by time, with each change after its dependencies. A large edit is split into

@@ -4,14 +4,15 @@
 //! Reads use this node's replica, and run on blocking threads because they access the disk.
 
 mod archive;
+mod authors;
 mod compaction;
 mod contents;
 mod events;
 mod invites;
 mod lifecycle;
-pub(crate) mod members;
+pub mod members;
 mod page;
-pub(crate) mod refusals;
+pub mod refusals;
 mod retry;
 mod sync;
 pub(crate) mod value;
@@ -43,12 +44,18 @@ use utoipa_axum::routes;
 
 use self::value::AnyJson;
 use super::{Api, standing, words};
+use crate::users::Caller;
 
 const TAG: Tag = Tag::of_resources("spaces", "Spaces, and the maps in them.");
 
 /// The maps in which the library keeps its records, each with the command that changes them.
-const RESERVED: [(&str, &str); 2] =
-    [("aether attachments", "aether attachment"), ("aether documents v2", "aether doc")];
+const RESERVED: [(&str, &str); 5] = [
+    ("aether authors", "aether person"),
+    ("aether people", "aether person"),
+    ("aether bylines", "aether app"),
+    ("aether attachments", "aether attachment"),
+    ("aether documents v2", "aether doc"),
+];
 
 pub(super) fn table() -> Routes {
     Routes::new(&TAG)
@@ -64,6 +71,7 @@ pub(super) fn table() -> Routes {
         .reader(routes!(wait::wait))
         .reader(routes!(watch::watch))
         .reader(routes!(page::page))
+        .with(Role::Reader, Input::LARGE, routes!(authors::authors))
         .reader(routes!(value))
         .reader(routes!(events::events))
         .writer(routes!(create))
@@ -287,12 +295,14 @@ async fn put(
     State(api): State<Api>,
     Path((space, name, key)): Path<(String, String, String)>,
     headers: HeaderMap,
+    caller: Caller,
     ExactJson(value): ExactJson<Value>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_to_write(&api, &space, &name).await?;
+    let map = open_to_write(&api, &caller, &space, &name).await?;
     let _guard = api.lock_if_conditional(&headers).await;
     check_conditions(&map, &key, &headers).await?;
-    map.put(&key, &AnyJson(value)).await.map_err(write_problem)?;
+    let batch = map.batch().put(&key, &AnyJson(value)).map_err(write_problem)?;
+    authors::write_as(&caller, &map, batch).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -314,11 +324,12 @@ async fn remove(
     State(api): State<Api>,
     Path((space, map, key)): Path<(String, String, String)>,
     headers: HeaderMap,
+    caller: Caller,
 ) -> Result<StatusCode, Problem> {
-    let map = open_to_write(&api, &space, &map).await?;
+    let map = open_to_write(&api, &caller, &space, &map).await?;
     let _guard = api.lock_if_conditional(&headers).await;
     check_conditions(&map, &key, &headers).await?;
-    map.remove(&key).await.map_err(write_problem)?;
+    authors::write_as(&caller, &map, map.batch().remove(&key).map_err(write_problem)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -353,9 +364,10 @@ async fn write(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
     Query(query): Query<WriteQuery>,
+    caller: Caller,
     ExactJson(batch): ExactJson<MapBatch>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_to_write(&api, &space, &name).await?;
+    let map = open_to_write(&api, &caller, &space, &name).await?;
     let MapBatch { put, remove } = match query.unless_changed_after {
         Some(position) => retry::skip_changed(&map, position, batch).await?,
         None => batch,
@@ -371,7 +383,7 @@ async fn write(
     for key in &remove {
         batch = batch.remove(key).map_err(write_problem)?;
     }
-    map.write(batch).await.map_err(write_problem)?;
+    authors::write_as(&caller, &map, batch).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -415,12 +427,19 @@ async fn open_map(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJs
     Ok(open(&api.spaces, space).await?.map(map))
 }
 
-async fn open_to_write(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJson>, Problem> {
+async fn open_to_write(
+    api: &Api,
+    caller: &Caller,
+    space: &str,
+    map: &str,
+) -> Result<Map<String, AnyJson>, Problem> {
     if let Some((_, command)) = RESERVED.iter().find(|(name, _)| *name == map) {
         let detail = format!("the map {map:?} is reserved: choose another, or use `{command}`");
         return Err(Problem::conflict(detail));
     }
-    open_map(api, space, map).await
+    let space = open(&api.spaces, space).await?;
+    caller.introduce(&space).await;
+    Ok(space.map(map))
 }
 
 async fn describe(space: &aether_crdt::Space) -> Result<Space, Problem> {

@@ -20,12 +20,20 @@ pub enum AppCommand {
         #[arg(long, value_name = "URL")]
         proxy: Option<String>,
     },
-    /// Serve a folder, and print a ticket for it and for all that the app is granted
-    Publish(FolderArgs),
-    /// Fetch and serve the app of a ticket, or its new version
+    /// Release a folder, and print a ticket for it and for all that the app is granted
+    Publish {
+        #[command(flatten)]
+        args: FolderArgs,
+        /// Print the app's lasting link, which also leads to later releases, instead of the ticket
+        #[arg(long)]
+        link: bool,
+    },
+    /// Print the lasting link of an app
+    Link(AppArgs),
+    /// Fetch and serve the app of a ticket; with a link, install its later releases too
     #[command(visible_alias = "join")]
     Open {
-        /// The ticket; `-` reads it from stdin
+        /// The ticket or link; `-` reads it from stdin
         ticket: String,
         /// The app's name on this node [default: the publisher's]
         #[arg(long)]
@@ -36,6 +44,8 @@ pub enum AppCommand {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Keep an app at its current release
+    Unfollow(AppArgs),
     /// List the node's apps
     List(Remote),
     /// Show what an app may use and asks for, and its guests
@@ -49,6 +59,8 @@ pub enum AppCommand {
         #[arg(long)]
         read_only: bool,
     },
+    /// Refuse what an app asks for
+    Deny(GrantArgs),
     /// Take grants back, also from open pages
     Revoke(GrantArgs),
     /// Print a link with which somebody who has no node uses an app
@@ -94,7 +106,8 @@ pub struct AppArgs {
 pub struct GrantArgs {
     #[command(flatten)]
     pub(super) of: AppArgs,
-    /// space:NAME, topic:NAME, service:NAME, ledger:NAME, chain:NAME, pipeline:NAME or blobs
+    /// space:NAME, topic:NAME, service:NAME, ledger:NAME, chain:NAME, pipeline:NAME, blobs, spaces
+    /// or invites
     #[arg(required = true)]
     pub(super) what: Vec<Target>,
 }
@@ -112,10 +125,24 @@ pub struct AppFlags {
     /// Serve an app to visitors who have an invite; may be repeated (apps.listen)
     #[arg(long, value_name = "APP=ADDR")]
     app: Vec<String>,
+    /// Take visitors through the edge with this peer id or address (apps.edge)
+    #[arg(long, value_name = "PEER")]
+    app_edge: Option<String>,
+    /// Take the visitors of other nodes' apps at this address (apps.edge_listen)
+    #[arg(long, value_name = "ADDR")]
+    app_edge_listen: Option<String>,
+    /// Pass visitors on to a node, e.g. `PEER=https://*.ada.example`; may be repeated
+    /// (apps.edge_for)
+    #[arg(long, value_name = "PEER=URL")]
+    app_edge_for: Vec<String>,
 }
 
 impl AppFlags {
     pub fn flags(&self) -> Flags {
-        Flags::default().list("--app", "apps.listen", &self.app)
+        Flags::default()
+            .list("--app", "apps.listen", &self.app)
+            .text("--app-edge", "apps.edge", &self.app_edge)
+            .text("--app-edge-listen", "apps.edge_listen", &self.app_edge_listen)
+            .list("--app-edge-for", "apps.edge_for", &self.app_edge_for)
     }
 }

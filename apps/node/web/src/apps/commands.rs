@@ -23,12 +23,15 @@ use super::{
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn app(common: &Common, command: AppCommand) -> anyhow::Result<()> {
-    use AppCommand::{Grant, Invite, List, Open, Publish, Remove, Revoke, Run, Show, Uninvite};
+    use AppCommand::{
+        Deny, Grant, Invite, Link, List, Open, Publish, Remove, Revoke, Run, Show, Unfollow,
+        Uninvite,
+    };
     let remote = match &command {
-        Run { args, .. } | Publish(args) => &args.remote,
+        Run { args, .. } | Publish { args, .. } => &args.remote,
         Open { remote, .. } | List(remote) => remote,
-        Show(args) | Remove(args) => &args.remote,
-        Grant { args, .. } | Revoke(args) => &args.of.remote,
+        Show(args) | Remove(args) | Link(args) | Unfollow(args) => &args.remote,
+        Grant { args, .. } | Deny(args) | Revoke(args) => &args.of.remote,
         Invite { args, .. } | Uninvite(args) => &args.of.remote,
     };
     let node = Connected::new(common, remote)?;
@@ -46,7 +49,17 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
         AppCommand::Run { args, proxy: Some(url) } => {
             serve(client, &Folder::open(&args.folder)?, &args, AppSource::Proxy(url)).await?
         }
-        AppCommand::Publish(args) => return publish(format, client, &args).await,
+        AppCommand::Publish { args, link } => return publish(format, client, &args, link).await,
+        AppCommand::Link(args) => {
+            return say(format, "link", &client.app_link(&args.app).await?.link);
+        }
+        AppCommand::Unfollow(args) => client.unfollow_app(&args.app).await?,
+        AppCommand::Deny(GrantArgs { of, what }) => {
+            for target in what {
+                client.deny_app(&of.app, &target.to_string()).await?;
+            }
+            client.app(&of.app).await?
+        }
         AppCommand::Open { ticket, name, accept, .. } => {
             let app = client.open_app(&read_ticket(ticket)?, name.as_deref()).await?;
             for request in app.requests.iter().filter(|request| accept && request.is_offered) {
@@ -116,6 +129,9 @@ async fn develop(format: Output, client: &Client, args: &FolderArgs) -> anyhow::
     let app = serve(client, &folder, args, source).await?;
     show(format, &app)?;
     output::note("stop       Ctrl-C; the node goes on serving the last version");
+    if app.release.is_some() {
+        output::note("visitors   keep the release until `aether app publish`");
+    }
     let mut reported = None;
     loop {
         sleep(POLL_INTERVAL).await;
@@ -146,21 +162,37 @@ async fn update(
     Ok(())
 }
 
-async fn publish(format: Output, client: &Client, args: &FolderArgs) -> anyhow::Result<()> {
+async fn publish(
+    format: Output,
+    client: &Client,
+    args: &FolderArgs,
+    as_link: bool,
+) -> anyhow::Result<()> {
     let folder = Folder::open(&args.folder)?;
     let source = AppSource::Files(folder.upload(client, &folder.list()?).await?);
     let app = serve(client, &folder, args, source).await?;
     let ticket = client.publish_app(&app.name).await?.ticket;
+    // An older node has no links.
+    let link = client.app_link(&app.name).await.map(|found| found.link);
     if format == Output::Json {
-        return Ok(output::json(&json!({ "name": app.name, "url": app.url, "ticket": ticket }))?);
+        let all = json!({ "name": app.name, "url": app.url, "ticket": ticket, "link": link.ok() });
+        return Ok(output::json(&all)?);
     }
-    output::note(&format!("served at {}; others run `aether app open TICKET`", app.url));
+    let (kind, text) = if as_link { ("link", link?) } else { ("ticket", ticket) };
+    output::note(&format!(
+        "served at {}; others run `aether app open {}`",
+        app.url,
+        kind.to_uppercase()
+    ));
+    if !as_link {
+        output::note(&format!("`aether app link {}` prints a short link with updates", app.name));
+    }
     let shared = join(app.grants.iter().map(|grant| Target::of(grant).to_string()));
     output::note(&match app.grants.is_empty() {
-        true => "the ticket shares no data: add --grant space:NAME to share a space".to_owned(),
-        false => format!("whoever has the ticket gets {shared}"),
+        true => format!("the {kind} shares no data: add --grant space:NAME to share a space"),
+        false => format!("whoever has the {kind} gets {shared}"),
     });
-    Ok(output::line(&ticket)?)
+    Ok(output::line(&text)?)
 }
 
 fn target(request: &AppRequest) -> Target {
@@ -196,13 +228,22 @@ fn show(format: Output, app: &App) -> anyhow::Result<()> {
         _ => app.url.clone(),
     };
     let asked = app.requests.iter().map(|request| access(&target(request), request.write));
-    Ok(output::fields([
+    let release = app.release.as_ref().map(|files| {
+        let updates = if app.is_following { ", and follows the publisher" } else { "" };
+        ("release", format!("{files}{updates}"))
+    });
+    let lists = [("denied", &app.denied), ("visitors ask for", &app.visitor_requests)]
+        .into_iter()
+        .filter(|(_, list)| !list.is_empty());
+    let lists = lists.map(|(label, list)| (label, join(list.iter().cloned())));
+    let always = [
         ("app", url),
         ("publisher", app.publisher.to_string()),
         ("may use", granted(app)),
         ("asks for", join(asked)),
         ("guests", join(app.guests.iter().cloned())),
-    ])?)
+    ];
+    Ok(output::fields(always.into_iter().chain(release).chain(lists))?)
 }
 
 fn list(format: Output, apps: &[App]) -> anyhow::Result<()> {

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
+use aether_mesh::{Multiaddr, PeerId};
 use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
-use super::{WALLET, registry::check_name};
+use super::{WALLET, registry::check_name, urls::Pattern};
 
 /// Section `apps`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -18,6 +19,10 @@ pub struct AppsSettings {
     urls: Vec<String>,
     pub(super) certificate: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
+    edge: Option<String>,
+    edge_listen: Option<String>,
+    #[serde(deserialize_with = "values::words")]
+    edge_for: Vec<String>,
 }
 
 /// Parses entries of the form `APP=VALUE`.
@@ -39,6 +44,46 @@ fn by_app<T>(
 }
 
 impl AppsSettings {
+    /// Returns the edge that passes visitors on to this node, and its address if that was given.
+    pub(super) fn edge(&self) -> Result<Option<(PeerId, Option<Multiaddr>)>, String> {
+        let parse = |text: &String| {
+            let peer = text.rsplit('/').next().and_then(|peer| peer.parse().ok());
+            let address = text.contains('/').then(|| text.parse()).transpose().ok();
+            peer.zip(address).ok_or_else(|| {
+                format!("invalid edge {text:?}: expected a peer id, or an address that ends in one")
+            })
+        };
+        self.edge.as_ref().map(parse).transpose()
+    }
+
+    pub(super) fn edge_address(&self) -> Result<Option<SocketAddr>, String> {
+        let parse = |text: &String| {
+            let address = values::resolve_localhost(text).parse();
+            address.map_err(|_| format!("invalid address {text:?}: expected IP:PORT"))
+        };
+        self.edge_listen.as_ref().map(parse).transpose()
+    }
+
+    /// Returns the nodes to which this one passes visitors on.
+    pub(super) fn homes(&self) -> Result<BTreeMap<PeerId, Pattern>, String> {
+        let mut all = BTreeMap::<PeerId, Pattern>::new();
+        for entry in &self.edge_for {
+            let parts = entry.split_once('=');
+            let parsed = parts.and_then(|(peer, url)| peer.parse().ok().zip(Pattern::parse(url)));
+            let (peer, pattern) = parsed.ok_or_else(|| {
+                format!("invalid entry {entry:?}: expected PEER=https://*.HOST, without a path")
+            })?;
+            let overlaps =
+                all.values().any(|other| other.covers(&pattern) || pattern.covers(other));
+            if overlaps || all.insert(peer, pattern).is_some() {
+                return Err(format!(
+                    "{entry:?} overlaps another entry: give each node its own hosts"
+                ));
+            }
+        }
+        Ok(all)
+    }
+
     pub(super) fn addresses(&self) -> Result<BTreeMap<String, SocketAddr>, String> {
         by_app(&self.listen, "IP:PORT", |text| values::resolve_localhost(text).parse().ok())
     }
@@ -73,11 +118,35 @@ impl Section for AppsSettings {
             "\"/etc/aether/apps.pem\"",
         ),
         key("apps.key", "PEM file with the certificate's private key.", "\"/etc/aether/apps.key\""),
+        key(
+            "apps.edge",
+            "The peer id or address of an edge that passes visitors on to this node's apps. \
+             Default: none.",
+            "\"12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN\"",
+        ),
+        key(
+            "apps.edge_listen",
+            "Listen address at which this node takes the visitors of other nodes' apps. Default: \
+             none.",
+            "\"127.0.0.1:7090\"",
+        ),
+        key(
+            "apps.edge_for",
+            "Those nodes, each as PEER=URL, where a `*` at the start of the host stands for an \
+             app's name.",
+            "[\"12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN=https://*.ada.example\"]",
+        ),
     ];
 
     fn check(&self, sources: &Sources) -> Result<(), SettingsError> {
         let addresses = self.addresses().map_err(|why| sources.invalid("apps.listen", why))?;
         let origins = self.origins().map_err(|why| sources.invalid("apps.urls", why))?;
+        self.edge().map_err(|why| sources.invalid("apps.edge", why))?;
+        let edge = self.edge_address().map_err(|why| sources.invalid("apps.edge_listen", why))?;
+        let homes = self.homes().map_err(|why| sources.invalid("apps.edge_for", why))?;
+        if edge.is_none() && !homes.is_empty() {
+            return Err(sources.invalid("apps.edge_for", "set apps.edge_listen too"));
+        }
         if self.certificate.is_some() != self.key.is_some() {
             let key = if self.key.is_some() { "apps.key" } else { "apps.certificate" };
             return Err(sources.invalid(key, "apps.certificate and apps.key must be set together"));

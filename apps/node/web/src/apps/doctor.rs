@@ -11,6 +11,9 @@ use super::{Urls, registry::Apps};
 
 pub(super) fn diagnose(apps: &Apps, urls: &Urls, node: &Node) -> Vec<Finding> {
     let mut findings = Vec::new();
+    if let Some(Err(why)) = urls.edge.as_ref().map(|edge| edge.pattern()) {
+        findings.push(problem("app", "visitors can't reach this node's apps", Some(&why)));
+    }
     for (name, url) in urls.public.iter().filter(|(name, _)| !apps.served.contains_key(*name)) {
         let says = format!("{name}: visitors are expected at {url}, but there is no such app");
         let advice =
@@ -25,7 +28,16 @@ pub(super) fn diagnose(apps: &Apps, urls: &Urls, node: &Node) -> Vec<Finding> {
             let advice = "run `aether app open TICKET` or `aether app publish FOLDER` again";
             findings.push(problem("app", &says, Some(advice)));
         }
-        if let Some(target) = app.wants.keys().find(|target| app.current_grant(target).is_none()) {
+        let followed = app.series.as_ref().filter(|series| series.is_followed);
+        if let Some(why) = followed.and_then(|series| series.failure.as_deref()) {
+            findings.push(problem(
+                "app",
+                &format!("{name}: its new release can't be installed"),
+                Some(why),
+            ));
+        }
+        let mut asked = app.wants.keys().filter(|target| !app.denied.contains(target));
+        if let Some(target) = asked.find(|target| app.current_grant(target).is_none()) {
             let says = format!("{name}: its pages ask for {target}, which is not granted");
             let target = quote(&target.to_string());
             let advice = format!("to allow that, run `aether app grant {name} {target}`");

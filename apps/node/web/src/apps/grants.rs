@@ -15,8 +15,9 @@ use super::forbidden;
 /// The most things that an app may be granted, or ask for.
 pub(super) const MAX_GRANTS: usize = 64;
 const MAX_NAME: usize = 255;
+const NAMELESS: [AppResource; 3] = [AppResource::Blobs, AppResource::Spaces, AppResource::Invites];
 
-/// A thing that an app can ask for. As text: `KIND:NAME`, or `blobs`.
+/// A thing that an app can ask for. As text: `KIND:NAME`, or a kind that has no names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Target {
@@ -31,13 +32,13 @@ impl FromStr for Target {
         let (kind, name) = text.split_once(':').unwrap_or((text, ""));
         let is_name = name.len() <= MAX_NAME && !name.contains(char::is_control);
         match serde_json::from_value(kind.into()) {
-            Ok(kind) if is_name && name.is_empty() == (kind == AppResource::Blobs) => {
+            Ok(kind) if is_name && name.is_empty() == NAMELESS.contains(&kind) => {
                 Ok(Self { kind, name: name.to_owned() })
             }
             _ => Err(format!(
                 "invalid grant {text:?}: expected space:NAME, topic:NAME, service:NAME, \
-                 ledger:NAME, chain:NAME, pipeline:NAME or blobs, with a name of at most \
-                 {MAX_NAME} bytes"
+                 ledger:NAME, chain:NAME, pipeline:NAME, blobs, spaces or invites, with a name of \
+                 at most {MAX_NAME} bytes"
             )),
         }
     }
@@ -83,6 +84,7 @@ pub(super) fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> R
             (Space, id, false)
         }
         ["spaces", id, "maps" | "events" | "documents" | "presence", ..] => (Space, id, writes),
+        ["spaces", id, "authors"] => (Space, id, false),
         ["topics", name, "messages"] => (Topic, name, writes),
         ["services", name, _, ..] => (Service, name, true),
         ["ledgers", id, ..] if !writes => (Ledger, id, false),

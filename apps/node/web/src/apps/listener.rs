@@ -11,7 +11,7 @@ use super::{config::AppsSettings, origin::Origins};
 
 pub(super) struct Sockets {
     sockets: Vec<(String, TcpListener)>,
-    tls: Option<Tls>,
+    pub(super) tls: Option<Tls>,
     pub(super) urls: BTreeMap<String, String>,
 }
 

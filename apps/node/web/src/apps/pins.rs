@@ -13,6 +13,7 @@ pub(super) const MAX_BYTES: u64 = 256 << 20;
 /// Why a blob is kept.
 #[derive(Clone, Copy)]
 pub(super) enum Pin {
+    /// It is the source, or one of the last releases.
     Served,
     /// The latest ticket names it.
     Published,
@@ -42,9 +43,9 @@ impl Pin {
         pinned.map_err(|error| Problem::new(StatusCode::INSUFFICIENT_STORAGE, error_chain(&error)))
     }
 
-    /// Removes these pins but one. One that stays only takes room until the next call.
-    pub(super) async fn release(self, blobs: &Blobs, app: &str, except: Option<BlobId>) {
-        for id in self.list(blobs, app).into_iter().filter(|id| Some(*id) != except) {
+    /// Removes these pins but some. One that stays only takes room until the next call.
+    pub(super) async fn release(self, blobs: &Blobs, app: &str, except: &[BlobId]) {
+        for id in self.list(blobs, app).into_iter().filter(|id| !except.contains(id)) {
             if let Err(error) = blobs.unpin(id, &self.name(app)).await {
                 tracing::warn!(%error, %id, app, "failed to unpin a blob");
             }

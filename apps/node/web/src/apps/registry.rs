@@ -7,8 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use aether_core::Domain;
-use aether_mesh::{PeerId, access::wall_now};
+use aether_mesh::{BlobId, PeerId};
 use aether_node_api::{
     apps::{AppGrant, AppSource},
     problem::Problem,
@@ -23,13 +22,17 @@ use tokio::sync::{Mutex, watch};
 use super::{
     WALLET,
     grants::{MAX_GRANTS, Target},
-    invalid, random_id,
+    guests::{AppSpace, Invite},
+    invalid,
+    link::Series,
+    random_id,
     ticket::Offer,
 };
 
 const VERSION: u32 = 1;
 const MAX_NAME: usize = 40;
-const TOKEN: Domain = Domain::new("aether 2026-12 app invite v1");
+/// The number of releases whose files open pages can still load.
+const MAX_RELEASES: usize = 8;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -37,11 +40,21 @@ pub(super) struct Record {
     /// Drawn when the app is added, so that its pages notice a node that has started over.
     pub(super) instance: String,
     pub(super) source: AppSource,
+    /// The ids of the files of its last releases, the current one first.
+    #[serde(default)]
+    pub(super) releases: Vec<String>,
+    /// What its link leads to.
+    pub(super) series: Option<Series>,
     pub(super) project: Option<String>,
     pub(super) grants: Vec<AppGrant>,
     /// The latest grants that were taken back, so that the name of a space keeps its meaning.
     #[serde(default)]
     pub(super) revoked: Vec<AppGrant>,
+    #[serde(default)]
+    pub(super) denied: Vec<Target>,
+    /// The spaces that its pages have created or joined, by id.
+    #[serde(default)]
+    pub(super) spaces: BTreeMap<String, AppSpace>,
     /// What its ticket brings.
     pub(super) offers: BTreeMap<Target, Offer>,
     /// By the name of the guest.
@@ -49,20 +62,9 @@ pub(super) struct Record {
     /// What its pages have asked for, and whether to write. They ask on each connection.
     #[serde(skip)]
     pub(super) wants: BTreeMap<Target, bool>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Invite {
-    pub(super) token: String,
-    pub(super) write: bool,
-    /// In seconds since 1970.
-    pub(super) expires: Option<u64>,
-}
-
-impl Invite {
-    pub(super) fn is_valid(&self) -> bool {
-        self.expires.is_none_or(|at| wall_now().as_secs() < at)
-    }
+    /// The same of visitors, whose requests must not look like the app's own.
+    #[serde(skip)]
+    pub(super) visitor_wants: BTreeMap<Target, bool>,
 }
 
 impl Record {
@@ -72,11 +74,24 @@ impl Record {
         self.offers.get(target).is_none_or(|offer| offer.id == grant.id).then_some(grant)
     }
 
-    /// Returns the valid invite with a token. Hashes are compared, so that timing reveals nothing.
-    pub(super) fn invite(&self, token: &str) -> Option<&Invite> {
-        let hash = TOKEN.hash(token.as_bytes());
-        let mut valid = self.invites.values().filter(|invite| invite.is_valid());
-        valid.find(|invite| TOKEN.hash(invite.token.as_bytes()) == hash)
+    /// Returns what the developer is served, or else what visitors are: no draft of a released app.
+    pub(super) fn source_for(&self, is_developer: bool) -> AppSource {
+        let release = self.releases.first().filter(|_| !is_developer);
+        release.cloned().map_or_else(|| self.source.clone(), AppSource::Files)
+    }
+
+    /// Makes some files the current release.
+    pub(super) fn release(&mut self, files: String) {
+        self.releases.retain(|other| *other != files);
+        self.releases.insert(0, files);
+        self.releases.truncate(MAX_RELEASES);
+    }
+
+    /// Releases the source, unless it is a draft.
+    fn release_source(&mut self) {
+        if let AppSource::Files(files) = &self.source {
+            self.release(files.clone());
+        }
     }
 }
 
@@ -122,14 +137,20 @@ impl Apps {
             publisher,
             instance: random_id()?,
             source: source.clone(),
+            releases: Vec::new(),
+            series: None,
             project: None,
             grants: Vec::new(),
             revoked: Vec::new(),
+            denied: Vec::new(),
+            spaces: BTreeMap::new(),
             offers: BTreeMap::new(),
             invites: BTreeMap::new(),
             wants: BTreeMap::new(),
+            visitor_wants: BTreeMap::new(),
         });
         record.source = source;
+        record.release_source();
         Ok(record)
     }
 }
@@ -156,7 +177,7 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 pub fn stored_access(data: &Path) -> anyhow::Result<Vec<StoredAccess>> {
     let right = |write| if write { "writes" } else { "reads" };
     let mut all = Vec::new();
-    for (app, record) in Registry::open(data)?.read(|apps| apps.served.clone()) {
+    for (app, record) in Registry::open(data, |_| None)?.read(|apps| apps.served.clone()) {
         let guests = record.invites.iter().filter(|(_, invite)| invite.is_valid());
         all.extend(guests.map(|(guest, invite)| StoredAccess {
             kind: "guest",
@@ -182,13 +203,17 @@ pub(super) struct Registry {
 }
 
 impl Registry {
-    pub(super) fn open(data: &Path) -> anyhow::Result<Self> {
+    /// `published` returns the files of an app's last ticket, for a file that lists no releases.
+    pub(super) fn open(
+        data: &Path,
+        published: impl Fn(&str) -> Option<BlobId>,
+    ) -> anyhow::Result<Self> {
         let path = data.join("apps.json");
         let unreadable = || {
             let path = path.display();
             format!("can't read {path}; restore it, or delete it and add the apps again")
         };
-        let apps = match fs::read(&path) {
+        let mut apps = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Apps { version: VERSION, ..Apps::default() }
             }
@@ -197,6 +222,12 @@ impl Registry {
             }
         };
         ensure!(apps.version == VERSION, "{} is of a later release: upgrade", path.display());
+        for (name, app) in &mut apps.served {
+            if app.releases.is_empty() {
+                app.releases.extend(published(name).map(|files| files.to_string()));
+            }
+            app.release_source();
+        }
         Ok(Self { apps: watch::Sender::new(apps), file: Arc::new(Mutex::new(path)) })
     }
 
@@ -235,14 +266,23 @@ impl Registry {
     }
 
     /// Notes what a page asks for. Beyond the limit, it replaces what other pages have asked for.
-    pub(super) async fn want(&self, name: &str, wants: BTreeMap<Target, bool>) {
+    pub(super) async fn want(&self, name: &str, wants: BTreeMap<Target, bool>, is_owner: bool) {
+        let add = |app: &mut Record| {
+            let known = if is_owner { &mut app.wants } else { &mut app.visitor_wants };
+            if known.len() + wants.len() > MAX_GRANTS {
+                known.clear();
+            }
+            known.extend(wants.into_iter().take(MAX_GRANTS));
+        };
+        self.note(name, add).await;
+    }
+
+    /// Changes what is neither stored nor a part of sessions.
+    pub(super) async fn note(&self, name: &str, change: impl FnOnce(&mut Record)) {
         let _file = self.file.lock().await;
         self.apps.send_if_modified(|apps| {
             if let Ok(app) = apps.get_mut(name) {
-                if app.wants.len() + wants.len() > MAX_GRANTS {
-                    app.wants.clear();
-                }
-                app.wants.extend(wants.into_iter().take(MAX_GRANTS));
+                change(app);
             }
             false
         });

@@ -5,10 +5,9 @@ mod access;
 
 use std::collections::BTreeMap;
 
-use aether_core::PublicKey;
-use aether_mesh::{BlobId, PeerId, access::Role, identity::peer_id};
+use aether_mesh::access::Role;
 use aether_node_api::{
-    apps::{App, AppRequest, AppSource, AppTicket},
+    apps::{App, AppLink, AppRequest, AppSource, AppTicket},
     problem::Problem,
 };
 use aether_node_chains::ledgers::explorer::{HTML, JAVASCRIPT, page};
@@ -23,18 +22,16 @@ use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::{
-    Api, LOOKUP_TIMEOUT,
-    grants::{MAX_GRANTS, Target},
+    Api,
+    grants::Target,
     invalid,
+    link::{Link, Series},
     origin::{self, guard::host},
-    pins::{self, Pin},
+    pins::Pin,
     registry::Record,
-    ticket::{Offer, Ticket},
 };
 
 const TAG: Tag = Tag::of_resources("apps", "Web apps that the node serves.");
-/// The most addresses in a ticket.
-const MAX_SEEDS: usize = 8;
 
 const PAGE: &str = include_str!("../../../../web/pages/apps/index.html");
 const STYLE: &str = include_str!("../../../../web/pages/apps/style.css");
@@ -51,6 +48,9 @@ pub(super) fn table() -> Routes {
         .with(Role::Admin, Input::LARGE, routes!(open))
         .admin(routes!(serve, remove))
         .admin(routes!(publish))
+        .admin(routes!(link))
+        .admin(routes!(unfollow))
+        .admin(routes!(access::deny))
         .admin(routes!(access::grant, access::revoke))
         .admin(routes!(access::invite, access::uninvite))
         .pages("/apps", pages)
@@ -59,7 +59,12 @@ pub(super) fn table() -> Routes {
 fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
     let offered = app.offers.iter().map(|(target, offer)| (target.clone(), offer.write));
     let mut asked: BTreeMap<_, _> = offered.chain(app.wants.clone()).collect();
-    asked.retain(|target, _| app.current_grant(target).is_none());
+    let is_open =
+        |target: &Target| app.current_grant(target).is_none() && !app.denied.contains(target);
+    asked.retain(|target, _| is_open(target));
+    let of_visitors =
+        app.visitor_wants.keys().filter(|one| is_open(one) && !asked.contains_key(one));
+    let visitor_requests = of_visitors.map(ToString::to_string).collect();
     let request = |(target, write): (Target, bool)| {
         let is_offered = app.offers.contains_key(&target);
         AppRequest { kind: target.kind, name: target.name, write, is_offered, _non_exhaustive: () }
@@ -74,6 +79,10 @@ fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
         grants: app.grants.clone(),
         requests: asked.into_iter().map(request).collect(),
         guests: invited.map(|(guest, _)| guest.clone()).collect(),
+        denied: app.denied.iter().map(ToString::to_string).collect(),
+        visitor_requests,
+        release: app.releases.first().cloned(),
+        is_following: app.series.as_ref().is_some_and(|series| series.is_followed),
         _non_exhaustive: (),
     }
 }
@@ -129,16 +138,17 @@ async fn serve(
     if let AppSource::Proxy(url) = &source {
         origin::proxy::address(url)?;
     }
-    install(&api, &app, api.node().id(), source, |record| {
+    api.install(&app, api.node().id(), source, |record| {
         record.project = project;
         record.offers.clear();
+        Ok(())
     })
     .await?;
     current(&api, &app, &headers)
 }
 
 /// Fetches and serves the app of a ticket, and grants it nothing. Another ticket of the same
-/// publisher replaces its files.
+/// publisher replaces its files. Given a link instead, the node follows the app's releases.
 #[utoipa::path(post, path = "/v1/apps", operation_id = "openApp", request_body = AppTicket,
     responses(
         (status = 200, body = App),
@@ -152,47 +162,43 @@ async fn open(
     headers: HeaderMap,
     Json(AppTicket { ticket, name, .. }): Json<AppTicket>,
 ) -> Result<Json<App>, Problem> {
-    let ticket = Ticket::open(&ticket).map_err(invalid)?;
-    if ticket.mesh != *api.node().mesh().as_hash().as_bytes() {
-        return Err(invalid(
-            "the ticket was made in another mesh: start this node with the publisher's --mesh",
-        ));
-    }
-    let seeds = ticket.seeds.iter().take(MAX_SEEDS).filter_map(|seed| seed.parse().ok());
-    api.node().dial_all(seeds.collect()).await?;
-    let offer = |(target, offer): (String, Offer)| Ok((target.parse()?, offer));
-    let offers: Result<_, String> = ticket.offers.into_iter().take(MAX_GRANTS).map(offer).collect();
-    let offers = offers.map_err(invalid)?;
-    let name = name.unwrap_or(ticket.name);
-    let publisher = peer_id(&PublicKey::from_bytes(ticket.publisher));
-    let source = AppSource::Files(BlobId::from_bytes(ticket.files).to_string());
-    install(&api, &name, publisher, source, |record| record.offers = offers).await?;
+    let name = match Link::parse(&ticket) {
+        Some(link) => api.open_link(link.map_err(invalid)?, name).await?,
+        None => api.open_ticket(&ticket, name, stop_following).await?,
+    };
     current(&api, &name, &headers)
 }
 
-async fn install(
-    api: &Api,
-    name: &str,
-    publisher: PeerId,
-    source: AppSource,
-    complete: impl FnOnce(&mut Record),
-) -> Result<(), Problem> {
-    api.registry.read(|apps| apps.check_free(name, publisher))?;
-    let blobs = api.node().blobs().look_for(LOOKUP_TIMEOUT);
-    let files = source.files().map(str::parse).transpose().map_err(invalid)?;
-    if let Some(files) = files {
-        pins::fetch(&blobs, files, publisher).await?;
-    }
-    let _turn = api.turn.lock().await;
-    if let Some(files) = files {
-        Pin::Served.keep(&blobs, name, files).await?;
-    }
-    api.registry.change(|apps| apps.serve(name, publisher, source).map(complete)).await?;
-    Pin::Served.release(&blobs, name, files).await;
+fn stop_following(series: &mut Option<Series>) -> Result<(), Problem> {
+    series.iter_mut().for_each(|series| series.is_followed = false);
     Ok(())
 }
 
-/// Returns a ticket for an app's current files, and keeps them until the next one. It holds the
+/// Returns the lasting link of an app that this node has published or follows.
+#[utoipa::path(get, path = "/v1/apps/{app}/link",
+    params(("app" = String, Path, description = "The app's name.")),
+    responses(
+        (status = 200, body = AppLink),
+        (status = 409, description = "This node has no link for the app.", body = Problem),
+    ))]
+async fn link(State(api): State<Api>, Path(name): Path<String>) -> Result<Json<AppLink>, Problem> {
+    Ok(Json(AppLink { link: api.link(&name)?, _non_exhaustive: () }))
+}
+
+/// Keeps an app at its current release, until its link is opened again.
+#[utoipa::path(delete, path = "/v1/apps/{app}/following", operation_id = "unfollowApp",
+    params(("app" = String, Path, description = "The app's name.")),
+    responses((status = 200, body = App)))]
+async fn unfollow(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Json<App>, Problem> {
+    api.registry.change(|apps| stop_following(&mut apps.get_mut(&name)?.series)).await?;
+    current(&api, &name, &headers)
+}
+
+/// Makes an app's current files its next release, and returns a ticket for them. It holds the
 /// tickets of the spaces, ledgers and chains that the app is granted.
 #[utoipa::path(post, path = "/v1/apps/{app}/ticket", operation_id = "publishApp",
     params(("app" = String, Path, description = "The app's name.")),
@@ -201,34 +207,7 @@ async fn publish(
     State(api): State<Api>,
     Path(name): Path<String>,
 ) -> Result<Json<AppTicket>, Problem> {
-    let _turn = api.turn.lock().await;
-    let node = api.node();
-    let app = api.registry.get(&name)?;
-    let files = app.source.files().and_then(|id| id.parse::<BlobId>().ok());
-    let files = files.filter(|_| app.publisher == node.id()).ok_or_else(|| {
-        Problem::conflict(format!("{name} has no files of this node's: see `aether app publish`"))
-    })?;
-    let mut offers = BTreeMap::new();
-    for grant in &app.grants {
-        offers.insert(Target::of(grant).to_string(), api.resources.offer(grant).await?);
-    }
-    Pin::Published.keep(&node.blobs(), &name, files).await?;
-    Pin::Published.release(&node.blobs(), &name, Some(files)).await;
-    let ticket = Ticket {
-        publisher: *node.secret_key().public().as_bytes(),
-        name,
-        files: *files.as_bytes(),
-        mesh: *node.mesh().as_hash().as_bytes(),
-        seeds: node
-            .ticket_addresses()
-            .await?
-            .iter()
-            .take(MAX_SEEDS)
-            .map(ToString::to_string)
-            .collect(),
-        offers,
-    };
-    Ok(Json(AppTicket { ticket: ticket.sign(node.secret_key()), name: None, _non_exhaustive: () }))
+    Ok(Json(AppTicket { ticket: api.publish(&name).await?, name: None, _non_exhaustive: () }))
 }
 
 /// Stops serving an app, and ends its grants and invites. Its files and uploads may be evicted from
@@ -245,7 +224,7 @@ async fn remove(State(api): State<Api>, Path(name): Path<String>) -> Result<Stat
     });
     removed.await?;
     for pin in Pin::ALL {
-        pin.release(&api.node().blobs(), &name, None).await;
+        pin.release(&api.node().blobs(), &name, &[]).await;
     }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -15,7 +15,7 @@ const PREFIX: &str = "app-";
 const VERSION: u8 = 1;
 const SIGNED: Domain = Domain::new("aether 2026-12 app ticket v1");
 
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Ticket {
     #[cbor(n(0), with = "minicbor::bytes")]
     pub(super) publisher: [u8; 32],
@@ -32,6 +32,14 @@ pub(super) struct Ticket {
     /// What the publisher has granted the app, by `KIND:NAME`.
     #[n(5)]
     pub(super) offers: BTreeMap<String, Offer>,
+    /// Its place among the app's releases. An older node's ticket has none.
+    #[n(6)]
+    pub(super) number: Option<u64>,
+    /// The [id](super::link::Series::id) of the link that leads to it.
+    #[n(7)]
+    pub(super) series: Option<String>,
+    #[n(8)]
+    pub(super) mesh_name: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
@@ -85,6 +93,9 @@ mod tests {
             publisher: *key.public().as_bytes(),
             name: "flat".into(),
             files: [2; 32],
+            number: Some(7),
+            series: None,
+            mesh_name: None,
             mesh: [3; 32],
             seeds: vec!["/ip4/127.0.0.1/tcp/1".into()],
             offers: [("blobs".into(), Offer { write: true, ticket: "t".into(), id: "i".into() })]

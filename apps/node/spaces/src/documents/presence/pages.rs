@@ -15,7 +15,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::{rooms::PresentPage, routes::problem};
-use crate::{documents::Api, spaces::routes::open};
+use crate::{documents::Api, spaces::routes::open, users::Caller};
 
 const PAGE_ID: Domain = Domain::new("aether 2026-12 page id v1");
 
@@ -43,10 +43,11 @@ pub(super) struct PageValue {
 pub(super) async fn events(
     State(api): State<Api>,
     Path((space, name, page)): Path<(String, String, String)>,
+    caller: Caller,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let room = api.rooms.open(&open(&api.spaces, &space).await?, &name);
-    let visit = room.enter(public_id(&page), api.node().id()).await;
+    let visit = room.enter(public_id(&page, &caller), api.node().id()).await;
     let events =
         stream::unfold(
             visit,
@@ -74,10 +75,13 @@ pub(super) async fn events(
 pub(super) async fn set(
     State(api): State<Api>,
     Path((space, name, page)): Path<(String, String, String)>,
+    caller: Caller,
     Json(PageValue { value }): Json<PageValue>,
 ) -> Result<StatusCode, Problem> {
-    let room = api.rooms.open(&open(&api.spaces, &space).await?, &name);
-    if !room.set(&public_id(&page), Some(value)).await.map_err(problem)? {
+    let space = open(&api.spaces, &space).await?;
+    caller.introduce(&space).await;
+    let room = api.rooms.open(&space, &name);
+    if !room.set(&public_id(&page, &caller), Some(value)).await.map_err(problem)? {
         let detail = format!("page {page:?} is not connected: open its event stream first");
         return Err(Problem::new(StatusCode::CONFLICT, detail));
     }
@@ -99,13 +103,16 @@ pub(super) async fn set(
 pub(super) async fn clear(
     State(api): State<Api>,
     Path((space, name, page)): Path<(String, String, String)>,
+    caller: Caller,
 ) -> Result<StatusCode, Problem> {
     let room = api.rooms.open(&open(&api.spaces, &space).await?, &name);
-    room.set(&public_id(&page), None).await.map_err(problem)?;
+    room.set(&public_id(&page, &caller), None).await.map_err(problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Returns the id that other pages see, which doesn't let them set this page's value.
-fn public_id(page: &str) -> String {
-    HEXLOWER.encode(&PAGE_ID.hash(page.as_bytes()).as_bytes()[..8])
+/// Returns the id that other pages see, which doesn't let them set this page's value. A guest's
+/// name follows it after a slash.
+fn public_id(page: &str, caller: &Caller) -> String {
+    let id = HEXLOWER.encode(&PAGE_ID.hash(page.as_bytes()).as_bytes()[..8]);
+    caller.guest().map(|guest| format!("{id}/{guest}")).unwrap_or(id)
 }

@@ -5,16 +5,23 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
 };
 
 use aether_crdt::{Presence, PresenceChanges, PresenceError, Space, proto::id::SpaceId};
 use aether_mesh::PeerId;
+use aether_node_api::spaces::SpaceUser;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::{oneshot, watch};
+use tokio::time::{Interval, interval};
 use utoipa::ToSchema;
 
 use crate::spaces::routes::value::AnyJson;
+use crate::users::Users;
+
+/// How often the people of nodes are looked up again. Presence may overtake an introduction.
+const NAME_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A page's presence value.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
@@ -26,6 +33,8 @@ pub(super) struct PresentPage {
     peer: PeerId,
     /// The page's value.
     value: Value,
+    /// Who uses the page.
+    user: SpaceUser,
 }
 
 /// The rooms that have pages.
@@ -76,6 +85,8 @@ impl Room {
             local: self.values.subscribe(),
             remote: self.presence.changes(),
             shown: None,
+            users: Users::of(&self.space),
+            renaming: interval(NAME_INTERVAL),
             _alive: alive,
         };
         #[expect(clippy::disallowed_methods, reason = "dropping the visit ends the task")]
@@ -131,6 +142,8 @@ pub(super) struct Visit {
     local: watch::Receiver<Values>,
     remote: PresenceChanges<AnyJson>,
     shown: Option<Vec<PresentPage>>,
+    users: Users,
+    renaming: Interval,
     _alive: oneshot::Sender<()>,
 }
 
@@ -143,14 +156,15 @@ impl Visit {
                 tokio::select! {
                     changed = self.local.changed() => changed.ok()?,
                     event = self.remote.next() => drop(event?),
+                    _ = self.renaming.tick() => self.users.forget_unnamed(),
                 }
             }
             let mut local = self.local.borrow_and_update().clone();
             local.remove(&self.id);
-            let mut others: Vec<_> = pages(self.peer, local).collect();
+            let mut others = self.pages(self.peer, local).await;
             for node in self.room.presence.others().await.ok()? {
                 if let AnyJson(Value::Object(values)) = node.value {
-                    others.extend(pages(node.peer, values));
+                    others.extend(self.pages(node.peer, values).await);
                 }
             }
             if self.shown.as_ref() != Some(&others) {
@@ -159,8 +173,15 @@ impl Visit {
             }
         }
     }
-}
 
-fn pages(peer: PeerId, values: Values) -> impl Iterator<Item = PresentPage> {
-    values.into_iter().map(move |(id, value)| PresentPage { id, peer, value })
+    async fn pages(&mut self, peer: PeerId, values: Values) -> Vec<PresentPage> {
+        let mut all = Vec::new();
+        for (id, value) in values {
+            let (id, guest) =
+                id.split_once('/').map_or((&*id, None), |(id, name)| (id, Some(name)));
+            let user = self.users.get(peer, guest).await;
+            all.push(PresentPage { id: id.to_owned(), peer, value, user });
+        }
+        all
+    }
 }

@@ -1,7 +1,11 @@
 //! Routes for editors that have their own Automerge, such as web pages: they lease a lane, submit
 //! changes in it, and follow everybody's changes.
 
-use aether_crdt::{ChangeBatch, Document, DocumentError, LaneError, Space, document::Template};
+use aether_crdt::{
+    ChangeBatch, Document, DocumentError, LaneError, Space,
+    document::Template,
+    proto::document::{VoidReason, body::Refused},
+};
 use aether_node_api::{errors::error_chain, problem::Problem};
 use axum::{
     Json,
@@ -18,6 +22,7 @@ use super::{change_problem, hex, parse_version, read_problem};
 use crate::{
     documents::{Api, cache::templates_of},
     spaces::routes::{open, write_problem},
+    users::Caller,
 };
 
 /// The size of changes at which an event is complete.
@@ -31,6 +36,9 @@ const MAX_TEMPLATE: usize = 4 << 10;
 pub(super) struct LaneRequest {
     /// A random name that the editor keeps to itself.
     holder: String,
+    /// Whether the lane is to be the caller's for good.
+    #[serde(default)]
+    lasting: bool,
 }
 
 /// A leased lane.
@@ -38,14 +46,21 @@ pub(super) struct LaneRequest {
 pub(super) struct LaneLease {
     /// The node's feed and the actor slot in hexadecimal, from which actor ids are derived.
     lane: String,
+    /// For a lasting lane: the proof that it is the caller's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pass: Option<String>,
 }
 
 /// Changes written in a lane.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LaneChanges {
-    /// The name under which the lane was leased.
-    holder: String,
+    /// The name under which the lane was leased, unless it is a lasting one.
+    holder: Option<String>,
+    /// A lasting lane, leased or free.
+    lane: Option<String>,
+    /// The pass of a leased lasting lane.
+    pass: Option<String>,
     /// Uncompressed Automerge changes in base64, each after its dependencies.
     changes: Vec<String>,
 }
@@ -55,6 +70,9 @@ pub(super) struct LaneChanges {
 pub(super) struct ChangesEvent {
     /// Automerge changes in base64, each after its dependencies.
     changes: Vec<String>,
+    /// In place of changes: the next part of the saved document, in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    snapshot: Option<String>,
     /// The node's version after these changes, or null if the next event continues them.
     version: Option<Vec<String>>,
 }
@@ -67,6 +85,7 @@ enum Streamed {
     About {
         generation: u32,
         warning: Option<String>,
+        dropped: Vec<String>,
         /// No changes, for clients that take every event for `changes`.
         #[serde(flatten)]
         nothing: ChangesEvent,
@@ -76,7 +95,7 @@ enum Streamed {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TemplateQuery {
-    template: Option<String>,
+    pub(super) template: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -84,17 +103,21 @@ pub(super) struct TemplateQuery {
 pub(super) struct SinceQuery {
     template: Option<String>,
     since: Option<String>,
+    #[serde(default)]
+    snapshot: bool,
 }
 
 /// Leases a lane, in which an editor with its own Automerge writes to the documents of a space.
 /// Responds once the lease is durable on this node. A holder gets the same lane again until the
-/// node starts a new feed, as after a restore, or has given 128 newer leases.
+/// node starts a new feed, as after a restore, or the lease is the oldest of 128. A lasting lane
+/// stays valid even then.
 #[utoipa::path(post, path = "/v1/spaces/{space}/documents",
     operation_id = "leaseSpaceDocumentLane",
     params(("space" = String, Path, description = "The space's id, or its name.")),
     request_body = LaneRequest,
     responses(
         (status = 200, body = LaneLease),
+        (status = 409, description = "No lasting lane is left.", body = Problem),
         (status = 404, description = "No such space.", body = Problem),
         (status = 503, description = "Overloaded or shutting down.", body = Problem),
         (status = 507, description = "The lease can't be stored.", body = Problem),
@@ -102,10 +125,18 @@ pub(super) struct SinceQuery {
 pub(super) async fn lease(
     State(api): State<Api>,
     Path(space): Path<String>,
-    Json(LaneRequest { holder }): Json<LaneRequest>,
+    caller: Caller,
+    Json(LaneRequest { holder, lasting }): Json<LaneRequest>,
 ) -> Result<Json<LaneLease>, Problem> {
-    let lane = open(&api.spaces, &space).await?.lease_lane(&holder).await.map_err(lane_problem)?;
-    Ok(Json(LaneLease { lane: HEXLOWER.encode(&lane.to_bytes()) }))
+    let space = open(&api.spaces, &space).await?;
+    if !lasting {
+        let lane = space.lease_lane(&holder).await.map_err(lane_problem)?;
+        return Ok(Json(LaneLease { lane: HEXLOWER.encode(&lane.to_bytes()), pass: None }));
+    }
+    let (lane, pass) =
+        space.lease_lasting_lane(&holder, caller.guest()).await.map_err(lane_problem)?;
+    let pass = Some(HEXLOWER.encode(pass.as_ref()));
+    Ok(Json(LaneLease { lane: HEXLOWER.encode(lane.as_bytes()), pass }))
 }
 
 /// Adds Automerge changes that were written in a lane, in order, up to the first invalid one.
@@ -123,7 +154,8 @@ pub(super) async fn lease(
     responses(
         (status = 204),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 409, description = "The holder has no lane.", body = Problem),
+        (status = 409, description = "The lane is not the caller's.", body = Problem),
+        (status = 424, description = "A lasting lane's change lacks a dependency.", body = Problem),
         (status = 422, description = "Invalid change or template.", body = Problem),
         (status = 503, description = "Overloaded or shutting down.", body = Problem),
         (status = 507, description = "The changes can't be stored.", body = Problem),
@@ -132,14 +164,31 @@ pub(super) async fn submit(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
     Query(TemplateQuery { template }): Query<TemplateQuery>,
-    Json(LaneChanges { holder, changes }): Json<LaneChanges>,
+    caller: Caller,
+    Json(LaneChanges { holder, lane, pass, changes }): Json<LaneChanges>,
 ) -> Result<StatusCode, Problem> {
     let template = parse_template(template.as_deref())?;
     let changes = changes.iter().map(|change| decode("change", change));
     let changes = changes.collect::<Result<Vec<_>, _>>()?;
     let space = open(&api.spaces, &space).await?;
     let document = api.documents.open_from(&space, &name, &template);
-    document.submit(&holder, changes).await.map_err(lane_problem)?;
+    caller.introduce(&space).await;
+    match (holder, lane) {
+        (Some(holder), None) => {
+            document
+                .for_guest(caller.guest())
+                .submit(&holder, changes)
+                .await
+                .map_err(lane_problem)?;
+        }
+        (None, Some(lane)) => {
+            let [lane, pass] = [lane, pass.unwrap_or_default()]
+                .map(|text| HEXLOWER.decode(text.as_bytes()).unwrap_or_default());
+            let lane = space.lasting_lane(lane, &pass, caller.guest()).map_err(lane_problem)?;
+            document.submit_in(lane, changes).await.map_err(lasting_problem)?;
+        }
+        _ => return Err(invalid("expected either `holder` or `lane`".to_owned())),
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -149,7 +198,7 @@ pub(super) async fn submit(
 ///
 /// An event `about` comes first if there is something to say: its `generation` counts the deleted
 /// documents that came before this one, and its `warning` says that the name is in use with another
-/// template.
+/// template. With `snapshot`, its `dropped` has the changes of `since` that no longer count.
 #[utoipa::path(get, path = "/v1/spaces/{space}/documents/{document}/changes",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -160,6 +209,8 @@ pub(super) async fn submit(
         ("since" = Option<String>, Query,
             description = "The client's version, as comma-separated change hashes. Unknown ones \
                 are ignored."),
+        ("snapshot" = Option<bool>, Query,
+            description = "Begin with the saved document, if that is smaller than the changes."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = ChangesEvent),
@@ -170,7 +221,7 @@ pub(super) async fn submit(
 pub(super) async fn follow(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
-    Query(SinceQuery { template, since }): Query<SinceQuery>,
+    Query(SinceQuery { template, since, snapshot }): Query<SinceQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let template = parse_template(template.as_deref())?;
@@ -180,18 +231,23 @@ pub(super) async fn follow(
     let document = api.documents.open_from(&space, &name, &template);
     // The first batch may be the entire history.
     let _work = api.work_permit().await?;
-    let mut batches = document.changes_since(since).await.map_err(read_problem)?;
+    let mut batches = document.changes_since(since.clone()).await.map_err(read_problem)?;
+    if snapshot {
+        batches = batches.or_snapshot();
+    }
     let first = batches.next().await.map_err(change_problem)?;
     let later = stream::unfold(batches, |mut batches| async move {
         Some((batches.next().await.ok()?, batches))
     });
     let events = stream::iter([first]).chain(later).flat_map(|batch| stream::iter(split(batch)));
     let events = events.map(|event| ("changes", Streamed::Changes(event)));
-    let about = about(&space, &document).await.map(|event| ("about", event));
+    let dropped =
+        document.dropped(if snapshot { since } else { Vec::new() }).await.map_err(read_problem)?;
+    let about = about(&space, &document, hex(&dropped)).await.map(|event| ("about", event));
     Ok(api.events(permit, stream::iter(about).chain(events)))
 }
 
-async fn about(space: &Space, document: &Document) -> Option<Streamed> {
+async fn about(space: &Space, document: &Document, dropped: Vec<String>) -> Option<Streamed> {
     let generation = document.generation();
     let name = document.name();
     let has_namesake = match templates_of(space, name).await {
@@ -208,7 +264,8 @@ async fn about(space: &Space, document: &Document) -> Option<Streamed> {
         )
     });
     let nothing = ChangesEvent::default();
-    (generation > 0 || warning.is_some()).then_some(Streamed::About {
+    (generation > 0 || warning.is_some() || !dropped.is_empty()).then_some(Streamed::About {
+        dropped,
         generation,
         warning,
         nothing,
@@ -216,8 +273,10 @@ async fn about(space: &Space, document: &Document) -> Option<Streamed> {
 }
 
 fn split(batch: ChangeBatch) -> Vec<ChangesEvent> {
-    let mut events = Vec::new();
-    let mut event = ChangesEvent::default();
+    let part = |bytes| ChangesEvent { snapshot: Some(BASE64.encode(bytes)), ..Default::default() };
+    let saved = batch.snapshot.unwrap_or_default();
+    let mut events: Vec<_> = saved.chunks(EVENT_BYTES).map(part).collect();
+    let mut event = events.pop().unwrap_or_default();
     let mut bytes = 0;
     for change in batch.changes {
         if bytes >= EVENT_BYTES {
@@ -232,7 +291,7 @@ fn split(batch: ChangeBatch) -> Vec<ChangesEvent> {
     events
 }
 
-fn parse_template(text: Option<&str>) -> Result<Template, Problem> {
+pub(super) fn parse_template(text: Option<&str>) -> Result<Template, Problem> {
     let Some(text) = text else { return Ok(Template::text()) };
     let change = decode("template", text)?;
     match change.len() {
@@ -254,11 +313,22 @@ fn invalid(detail: String) -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
 }
 
+fn lasting_problem(error: LaneError) -> Problem {
+    match error {
+        LaneError::Refused { source: Refused::Void(VoidReason::Dep(_)), .. } => {
+            Problem::new(StatusCode::FAILED_DEPENDENCY, error_chain(&error))
+        }
+        error => lane_problem(error),
+    }
+}
+
 fn lane_problem(error: LaneError) -> Problem {
     match error {
         LaneError::Lease(error) => write_problem(error),
         LaneError::Change(error) => change_problem(error),
-        LaneError::NotLeased => Problem::new(StatusCode::CONFLICT, error.to_string()),
+        LaneError::NotLeased | LaneError::AllLeased | LaneError::Foreign => {
+            Problem::new(StatusCode::CONFLICT, error.to_string())
+        }
         error => invalid(error_chain(&error)),
     }
 }

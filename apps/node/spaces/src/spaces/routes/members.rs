@@ -52,12 +52,7 @@ pub(super) async fn people(
     Path(space): Path<String>,
 ) -> Result<Json<SpacePeople>, Problem> {
     let space = open(&api.spaces, &space).await?;
-    let access = match space.genesis().mode() {
-        Mode::Open => "open",
-        Mode::Readable => "readable",
-        Mode::Private => "private",
-        _ => "granted",
-    };
+    let access = access_of(&space);
     let people = space.people().await.map_err(open_problem)?.into_iter().map(participant).collect();
     Ok(Json(SpacePeople { access: access.to_owned(), people, _non_exhaustive: () }))
 }
@@ -133,7 +128,17 @@ pub(super) async fn expel(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn access_problem(error: ChangeAccessError) -> Problem {
+/// Returns the name of a space's access mode.
+pub fn access_of(space: &aether_crdt::Space) -> &'static str {
+    match space.genesis().mode() {
+        Mode::Open => "open",
+        Mode::Readable => "readable",
+        Mode::Private => "private",
+        _ => "granted",
+    }
+}
+
+pub fn access_problem(error: ChangeAccessError) -> Problem {
     match error {
         ChangeAccessError::Write(failed) => write_problem(WriteError::Failed(failed)),
         error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),

@@ -70,7 +70,7 @@ async fn blindness(spaces: &Spaces, space: &str) -> Option<String> {
     )
 }
 
-pub(crate) fn people_problem(error: PeopleError) -> Problem {
+pub fn people_problem(error: PeopleError) -> Problem {
     use PeopleError as Error;
     let status = match error {
         Error::Open(error) => return open_problem(error),

@@ -15,7 +15,7 @@ pub(super) async fn forward(
 ) -> Result<Response, Problem> {
     let (space, name) = path.split_once('/').unwrap_or((path, ""));
     let space = percent_decode_str(space).decode_utf8_lossy();
-    let all = visit.session()?.grants;
+    let all = visit.grants()?;
     let grant = all.iter().find(|grant| grant.kind == AppResource::Space && grant.name == space);
     let grant = grant.ok_or_else(|| {
         forbidden(format!(

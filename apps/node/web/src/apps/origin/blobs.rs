@@ -21,9 +21,10 @@ pub(super) async fn read(
     id: &str,
     mut request: Request,
 ) -> Result<Response, Problem> {
-    grants::check(&visit.session()?.grants, AppResource::Blobs, "", false)?;
+    grants::check(&visit.grants()?, AppResource::Blobs, "", false)?;
     let id: BlobId = id.parse().map_err(|why| invalid(format!("invalid blob id {id:?}: {why}")))?;
-    *request.uri_mut() = format!("/v1/blobs/{id}").parse().map_err(invalid)?;
+    let route = in_spaces(visit, id).await.unwrap_or_else(|| format!("/v1/blobs/{id}"));
+    *request.uri_mut() = route.parse().map_err(invalid)?;
     let mut response = call(&visit.origins.api, request).await;
     // Anyone may have made the blob, so it must never run as a page of the app.
     let policy = HeaderValue::from_static("sandbox; default-src 'none'");
@@ -31,8 +32,22 @@ pub(super) async fn read(
     Ok(response)
 }
 
+/// Returns the route of a granted space's attachment that is this blob, since that has more copies.
+async fn in_spaces(visit: &Visit, id: BlobId) -> Option<String> {
+    for grant in visit.grants().ok()? {
+        if grant.kind == AppResource::Space
+            && let Ok(space) = visit.origins.host.resources.spaces.get(&grant.id).await
+            && let Ok(Some(file)) = space.attachments().get(&format!("blobs/{id}"))
+            && file.id == id
+        {
+            return Some(format!("/v1/spaces/{}/attachments/blobs%2F{id}?id={id}", grant.id));
+        }
+    }
+    None
+}
+
 pub(super) async fn add(visit: &Visit, request: Request) -> Result<Response, Problem> {
-    grants::check(&visit.session()?.grants, AppResource::Blobs, "", true)?;
+    grants::check(&visit.grants()?, AppResource::Blobs, "", true)?;
     let size = text(request.headers(), "content-length").and_then(|size| size.parse::<u64>().ok());
     let size = size.filter(|size| *size <= MAX_BLOB).ok_or_else(|| {
         let detail = format!("a blob needs a Content-Length of at most {} MiB", MAX_BLOB >> 20);

@@ -51,19 +51,37 @@ pub(super) async fn forward(url: &str, mut request: Request) -> Result<Response,
     let target = format!("http://{}/{}", address(url)?, path.trim_start_matches('/'));
     *request.uri_mut() = target.parse().map_err(invalid)?;
     request.headers_mut().remove(header::COOKIE);
-    let upgrades = Upgrades::of(&request);
-    let near = upgrade::on(&mut request);
+    let tunnel = Tunnel::of(&mut request);
     let answer = timeout(ANSWER_TIMEOUT, CLIENT.request(request)).await;
     let answer = answer.map_err(|late| failed(late.to_string()))?;
-    let mut response = answer.map_err(|error| failed(error_chain(&error)))?;
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let far = upgrade::on(&mut response);
-        upgrades.run(async {
-            if let Ok((near, far)) = tokio::try_join!(near, far) {
+    let mut response = answer.map_err(|error| failed(error_chain(&error)))?.map(Body::new);
+    tunnel.join(&mut response, ());
+    Ok(response)
+}
+
+/// The client's end of a forwarded request, in case that turns into a WebSocket.
+pub(crate) struct Tunnel {
+    upgrades: Upgrades,
+    near: upgrade::OnUpgrade,
+}
+
+impl Tunnel {
+    pub(crate) fn of(request: &mut Request) -> Self {
+        Self { upgrades: Upgrades::of(request), near: upgrade::on(request) }
+    }
+
+    /// Connects both ends if the server has switched protocols, and holds `guard` meanwhile.
+    pub(crate) fn join(self, response: &mut Response, guard: impl Send + 'static) {
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return;
+        }
+        let far = upgrade::on(response);
+        self.upgrades.run(async {
+            if let Ok((near, far)) = tokio::try_join!(self.near, far) {
                 // Either side may just leave.
                 let _ = copy_bidirectional(&mut TokioIo::new(near), &mut TokioIo::new(far)).await;
             }
+            drop(guard);
         });
     }
-    Ok(response.map(Body::new))
 }

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, pin::pin, time::Duration};
 
 use aether_node_api::{client::sse::EventReader, problem::Problem};
 use aether_node_frame::server::listeners::Upgrades;
+use aether_node_spaces::users::Caller;
 use axum::{
     Router,
     body::{Body, to_bytes},
@@ -28,11 +29,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::{
-    call,
-    guard::text,
-    visit::{Session, Visit},
-};
+use super::{call_as, guard::text, session::Session, visit::Visit};
 use crate::apps::{
     grants::{Target, check_route},
     invalid,
@@ -87,7 +84,7 @@ impl Call {
 }
 
 pub(super) async fn accept(visit: Visit, request: Request) -> Result<Response, Problem> {
-    visit.session()?;
+    visit.caller()?;
     let busy = || Problem::busy("too many pages are connected to this node: close some");
     let permit = visit.audience().sockets.try_acquire().ok_or_else(busy)?;
     let upgrades = Upgrades::of(&request);
@@ -104,9 +101,9 @@ pub(super) async fn accept(visit: Visit, request: Request) -> Result<Response, P
 
 /// Serves a page until either side ends the socket.
 async fn serve(mut socket: WebSocket, visit: &Visit) -> Option<()> {
-    let mut changes = visit.origins.registry.changes();
-    let session = visit.session().ok()?;
-    let check_session = || visit.session().ok().filter(|current| *current == session).map(drop);
+    let mut changes = visit.origins.host.registry.changes();
+    let session = Session::read(visit).await.ok()?;
+    let mut role_changed = pin!(session.role_changed());
     send(&mut socket, json!({ "session": session }).to_string()).await?;
     let (answers, mut unsent) = mpsc::channel(MAX_UNSENT);
     let mut calls = Calls { tasks: JoinSet::new(), by_id: BTreeMap::new(), answers };
@@ -116,10 +113,11 @@ async fn serve(mut socket: WebSocket, visit: &Visit) -> Option<()> {
     loop {
         tokio::select! {
             biased;
-            _ = changes.changed() => check_session()?,
+            _ = changes.changed() => session.is_current(visit).await.then_some(())?,
+            () = &mut role_changed => return None,
             _ = heartbeat.tick() => {
                 // An invite may have expired.
-                check_session().filter(|()| silent_beats < MAX_SILENT_BEATS)?;
+                (session.is_current(visit).await && silent_beats < MAX_SILENT_BEATS).then_some(())?;
                 silent_beats += 1;
                 // The browser answers the ping, and only the text reaches the page.
                 send(&mut socket, Message::Ping(Default::default())).await?;
@@ -164,12 +162,11 @@ impl Calls {
                 return Some(refusal(id, &self.start(call, visit, session).err()?));
             }
             Incoming::Cancel(id) => self.by_id.remove(&id)?.abort(),
-            // What visitors ask for must not look like the app's own request.
-            Incoming::Wants(_) if !visit.is_owner() => {}
+
             Incoming::Wants(wants) => {
                 let parse = |(text, write)| Some((Target::try_from(text).ok()?, write));
                 let wants = wants.into_iter().filter_map(parse).collect();
-                visit.origins.registry.want(&visit.app, wants).await;
+                visit.origins.host.registry.want(&visit.app, wants, visit.is_owner()).await;
             }
         }
         None
@@ -182,8 +179,14 @@ impl Calls {
         }
         let id = call.id;
         let request = call.into_request()?;
-        check_route(&session.grants, request.method(), request.uri().path())?;
-        let running = run(id, visit.origins.api.clone(), request, self.answers.clone());
+        check_route(&session.terms.grants, request.method(), request.uri().path())?;
+        let running = run(
+            id,
+            session.terms.caller.clone(),
+            visit.origins.api.clone(),
+            request,
+            self.answers.clone(),
+        );
         self.by_id.insert(id, self.tasks.spawn(running));
         Ok(())
     }
@@ -194,8 +197,14 @@ fn refusal(id: u64, problem: &Problem) -> String {
 }
 
 /// Calls a route, and sends its answer or its events. JSON passes as it is.
-async fn run(id: u64, api: Router, request: Request, answers: mpsc::Sender<String>) -> Option<()> {
-    let (head, body) = call(&api, request).await.into_parts();
+async fn run(
+    id: u64,
+    caller: Caller,
+    api: Router,
+    request: Request,
+    answers: mpsc::Sender<String>,
+) -> Option<()> {
+    let (head, body) = call_as(caller, &api, request).await.into_parts();
     let status = head.status.as_u16();
     let kind = text(&head.headers, "content-type").unwrap_or_default();
     if kind.starts_with("text/event-stream") {

@@ -6,17 +6,17 @@ use aether_node_api::{
     apps::{AppGrant, AppSource},
     problem::Problem,
 };
+use aether_node_spaces::users::Caller;
 use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
-use serde::Serialize;
 
 use super::{
     Audience, Origins,
     guard::{host, text},
 };
-use crate::apps::{WALLET, forbidden, registry::Record};
+use crate::apps::{forbidden, registry::Record, urls::Pattern};
 
 /// How long a browser keeps an invite, in seconds: the most that browsers allow.
 const COOKIE_AGE: u64 = 400 * 86_400;
@@ -24,22 +24,20 @@ const COOKIE_AGE: u64 = 400 * 86_400;
 pub(super) struct Visit {
     pub(super) origins: Arc<Origins>,
     pub(super) app: String,
-    /// Whether it came through a listener for visitors.
-    is_public: bool,
-    host: String,
+    way: Way,
+    pub(super) host: String,
     token: String,
 }
 
-/// `Session` in apps/web/src/types.ts describes the fields.
-#[derive(Debug, PartialEq, Serialize)]
-pub(super) struct Session {
-    app: String,
-    instance: String,
-    run: String,
-    version: Option<String>,
-    pub(super) grants: Vec<AppGrant>,
-    consent: Option<String>,
-    wallet: Option<String>,
+/// How a request has come.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Way {
+    /// At `NAME.localhost` and the API's port.
+    Api,
+    /// Through the app's listener for visitors.
+    Listener,
+    /// As a visitor's, at one of these origins.
+    Pattern(Pattern),
 }
 
 /// Cookies ignore ports, so each app's has its own name.
@@ -48,12 +46,7 @@ fn cookie_prefix(app: &str) -> String {
 }
 
 impl Visit {
-    pub(super) fn new(
-        origins: Arc<Origins>,
-        app: String,
-        is_public: bool,
-        headers: &HeaderMap,
-    ) -> Self {
+    pub(super) fn new(origins: Arc<Origins>, app: String, way: Way, headers: &HeaderMap) -> Self {
         let prefix = cookie_prefix(&app);
         let bearer = text(headers, "authorization").and_then(|value| value.strip_prefix("Bearer "));
         let lines = headers.get_all(header::COOKIE).into_iter();
@@ -61,68 +54,82 @@ impl Visit {
         let cookie =
             cookies.find_map(|cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(&prefix));
         let token = bearer.or(cookie).unwrap_or_default().to_owned();
-        Self { origins, app, is_public, host: host(headers).to_owned(), token }
+        Self { origins, app, way, host: host(headers).to_owned(), token }
     }
 
     /// Whether it came through an API that takes everyone for the node's user.
     pub(super) fn is_owner(&self) -> bool {
-        !self.is_public && !self.origins.urls.needs_invite
+        self.way == Way::Api && !self.origins.host.urls.needs_invite
     }
 
     pub(super) fn audience(&self) -> &Audience {
         if self.is_owner() { &self.origins.owner } else { &self.origins.visitors }
     }
 
-    pub(super) fn public_url(&self) -> Option<&str> {
-        self.origins.urls.public.get(&self.app).map(String::as_str).filter(|_| self.is_public)
+    /// Whether it came on the way that the app's developer takes.
+    pub(super) fn is_local(&self) -> bool {
+        self.way == Way::Api
     }
 
-    /// Reads the app if the caller may use it. `read` is told whether they may write.
-    fn admit<T>(&self, read: impl FnOnce(&Record, bool) -> T) -> Result<T, Problem> {
-        self.origins.registry.read(|apps| {
+    /// Returns the origin at which the caller reaches an app, or the wallet.
+    pub(super) fn url_of(&self, app: &str) -> Option<String> {
+        let urls = &self.origins.host.urls;
+        match &self.way {
+            Way::Api => Some(urls.local(Some(app), &self.host)),
+            Way::Listener => urls.public.get(app).cloned(),
+            Way::Pattern(pattern) => Some(pattern.origin_of(app)),
+        }
+    }
+
+    pub(super) fn public_url(&self) -> Option<String> {
+        self.url_of(&self.app).filter(|_| !self.is_local())
+    }
+
+    /// Reads the app if the caller may use it.
+    pub(super) fn admit<T>(&self, read: impl FnOnce(&Record, Caller) -> T) -> Result<T, Problem> {
+        self.origins.host.registry.read(|apps| {
             let app = apps.get(&self.app);
             if self.is_owner() {
-                return Ok(read(app?, true));
+                return Ok(read(app?, Caller::Page));
             }
-            let invited = app.ok().and_then(|app| Some(read(app, app.invite(&self.token)?.write)));
+            let invited = app
+                .ok()
+                .and_then(|app| Some(read(app, Caller::Guest(app.guest_with(&self.token)?))));
             invited.ok_or_else(|| {
                 forbidden(
                     "no valid invite to this app: it is missing, expired or revoked; ask the \
-                     node's owner for a link from `aether app invite`",
+                     node's owner for a new link",
                 )
             })
         })
     }
 
-    pub(super) fn source(&self) -> Result<AppSource, Problem> {
-        self.admit(|app, _| app.source.clone())
+    pub(super) fn caller(&self) -> Result<Caller, Problem> {
+        self.admit(|_, caller| caller)
     }
 
-    pub(super) fn session(&self) -> Result<Session, Problem> {
-        let urls = &self.origins.urls;
-        let consent = || format!("{}/apps#{}", urls.local(None, &self.host), self.app);
-        self.admit(|app, may_write| {
-            let limit = |grant: AppGrant| AppGrant { write: grant.write && may_write, ..grant };
-            let is_draft = matches!(app.source, AppSource::Draft(_));
-            Session {
-                app: self.app.clone(),
-                instance: app.instance.clone(),
-                run: self.origins.run.clone(),
-                version: app.source.files().filter(|_| is_draft).map(str::to_owned),
-                grants: app.grants.iter().cloned().map(limit).collect(),
-                consent: (!self.is_public).then(consent),
-                wallet: match self.is_public {
-                    true => urls.public.get(WALLET).cloned(),
-                    false => Some(urls.local(Some(WALLET), &self.host)),
-                },
-            }
+    pub(super) fn grants(&self) -> Result<Vec<AppGrant>, Problem> {
+        self.admit(|app, caller| app.grants_of(caller.guest()))
+    }
+
+    /// Returns what the caller is served, and the versions that they may ask for, that one first.
+    pub(super) fn source(&self) -> Result<(AppSource, Vec<String>), Problem> {
+        self.admit(|app, _| {
+            let source = app.source_for(self.is_local());
+            let versions = match &source {
+                AppSource::Files(_) => app.releases.clone(),
+                // A draft must not work only because a release has a file that it lacks.
+                draft => draft.files().map(str::to_owned).into_iter().collect(),
+            };
+            (source, versions)
         })
     }
 
     /// Gives the browser its invite as a cookie, which the app's scripts can't read.
     pub(super) fn set_cookie(&self) -> Result<Response, Problem> {
         self.admit(|_, _| ())?;
-        let is_tls = self.public_url().unwrap_or(self.origins.urls.scheme).starts_with("https");
+        let url = self.public_url();
+        let is_tls = url.as_deref().unwrap_or(self.origins.host.urls.scheme).starts_with("https");
         let cookie = format!(
             "{}{}; Path=/; Max-Age={COOKIE_AGE}; HttpOnly; SameSite=Lax{}",
             cookie_prefix(&self.app),

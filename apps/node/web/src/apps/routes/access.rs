@@ -1,6 +1,5 @@
 //! Routes for an app's grants and invites. Each change ends the connections that it concerns.
 
-use aether_mesh::access::wall_now;
 use aether_node_api::{
     apps::{App, AppGrant, AppInvite, AppResource},
     problem::Problem,
@@ -18,12 +17,8 @@ use crate::apps::{
     grants::{MAX_GRANTS, Target},
     invalid,
     origin::guard::host,
-    random_id,
-    registry::{Invite, Record},
+    registry::Record,
 };
-
-const MAX_INVITES: usize = 1000;
-const MAX_GUEST: usize = 255;
 
 #[derive(Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -38,7 +33,7 @@ pub(super) struct GrantQuery {
 #[utoipa::path(put, path = "/v1/apps/{app}/grants/{grant}", operation_id = "grantApp",
     params(
         ("app" = String, Path, description = "The app's name."),
-        ("grant" = String, Path, description = "`KIND:NAME`, or `blobs`."),
+        ("grant" = String, Path, description = "`KIND:NAME`, `blobs`, `spaces` or `invites`."),
         GrantQuery,
     ),
     responses(
@@ -62,7 +57,8 @@ pub(super) async fn grant(
         None => choose(&api, &record, target).await?,
     };
     let changed = api.registry.change(|apps| {
-        let grants = &mut apps.get_mut(&app)?.grants;
+        let Record { grants, denied, .. } = apps.get_mut(&app)?;
+        denied.retain(|other| *other != target);
         grants.retain(|grant| Target::of(grant) != target);
         let write = read_only != Some(true);
         grants.push(AppGrant {
@@ -102,7 +98,7 @@ async fn choose(api: &Api, record: &Record, target: Target) -> Result<(Target, S
 #[utoipa::path(delete, path = "/v1/apps/{app}/grants/{grant}", operation_id = "revokeAppGrant",
     params(
         ("app" = String, Path, description = "The app's name."),
-        ("grant" = String, Path, description = "`KIND:NAME`, or `blobs`."),
+        ("grant" = String, Path, description = "`KIND:NAME`, `blobs`, `spaces` or `invites`."),
     ),
     responses((status = 200, body = App)))]
 pub(super) async fn revoke(
@@ -115,6 +111,37 @@ pub(super) async fn revoke(
         let at = grants.iter().position(|grant| Target::of(grant).to_string() == target);
         revoked.insert(0, grants.remove(at.ok_or_else(|| lacks(&app, "grant", &target))?));
         revoked.truncate(MAX_GRANTS);
+        Ok(())
+    });
+    changed.await?;
+    current(&api, &app, &headers)
+}
+
+/// Denies what an app asks for, until it is granted. Its pages are told.
+#[utoipa::path(put, path = "/v1/apps/{app}/denials/{grant}", operation_id = "denyApp",
+    params(
+        ("app" = String, Path, description = "The app's name."),
+        ("grant" = String, Path, description = "`KIND:NAME`, `blobs`, `spaces` or `invites`."),
+    ),
+    responses(
+        (status = 200, body = App),
+        (status = 409, description = "It is granted.", body = Problem),
+        (status = 422, description = "Invalid grant.", body = Problem),
+    ))]
+pub(super) async fn deny(
+    State(api): State<Api>,
+    Path((app, target)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Result<Json<App>, Problem> {
+    let target: Target = target.parse().map_err(invalid)?;
+    let changed = api.registry.change(|apps| {
+        let record = apps.get_mut(&app)?;
+        if record.current_grant(&target).is_some() {
+            return Err(Problem::conflict(format!("{app} is granted {target}: revoke that first")));
+        }
+        record.denied.retain(|other| *other != target);
+        record.denied.insert(0, target);
+        record.denied.truncate(MAX_GRANTS);
         Ok(())
     });
     changed.await?;
@@ -147,7 +174,7 @@ pub(super) struct InviteQuery {
     ),
     responses(
         (status = 200, body = AppInvite),
-        (status = 409, description = "The app has no listener for visitors.", body = Problem),
+        (status = 409, description = "Visitors have no way to the app.", body = Problem),
         (status = 422, description = "The name is too long, or too many.", body = Problem),
     ))]
 pub(super) async fn invite(
@@ -156,28 +183,9 @@ pub(super) async fn invite(
     Query(InviteQuery { read_only, valid_seconds }): Query<InviteQuery>,
     headers: HeaderMap,
 ) -> Result<Json<AppInvite>, Problem> {
-    let local = api.urls.needs_invite.then(|| api.urls.local(Some(&app), host(&headers)));
-    let origin = api.urls.public.get(&app).cloned().or(local);
-    let end = |seconds: u64| wall_now().as_secs().saturating_add(seconds);
     let changed = api.registry.change(|apps| {
-        let invites = &mut apps.get_mut(&app)?.invites;
-        let origin = origin.ok_or_else(|| {
-            Problem::conflict(format!(
-                "visitors can't reach {app}: start the node with --app {app}=ADDRESS"
-            ))
-        })?;
-        invites.retain(|_, invite| invite.is_valid());
-        let token = invites.remove(&guest).map_or_else(random_id, |invite| Ok(invite.token))?;
-        if invites.len() >= MAX_INVITES || guest.len() > MAX_GUEST {
-            return Err(invalid(format!(
-                "can't invite this guest: the limits are {MAX_INVITES} guests, and names of \
-                 {MAX_GUEST} bytes"
-            )));
-        }
-        // Browsers don't send a fragment, so no proxy logs the token.
-        let link = format!("{origin}/_aether/invite#{token}");
-        let write = read_only != Some(true);
-        invites.insert(guest, Invite { token, write, expires: valid_seconds.map(end) });
+        let invite = apps.get_mut(&app)?.invite(guest, read_only != Some(true), valid_seconds)?;
+        let link = invite.link(&api.urls.for_visitors(&app, host(&headers))?);
         Ok(AppInvite { link, _non_exhaustive: () })
     });
     changed.await.map(Json)

@@ -1,0 +1,51 @@
+// How an app's releases get to the nodes that follow its link.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { eventually, publish, startNode } from "./support.mjs";
+
+const shown = async (node) => (await fetch(node.api, { headers: { "aether-app": "a" } })).text();
+const untilServed = (node, text) => eventually(async () => (await shown(node)) === text);
+
+test("one link brings each release, also through a follower, and no grant", async (t) => {
+  const [ada, bob] = await Promise.all([startNode(t), startNode(t)]);
+  const first = await publish(ada, "a", ["space:s"], { "index.html": "one" });
+  const link = await ada.aether("app", "link", "a");
+  assert.ok(link.length < 160, link);
+  await assert.rejects(bob.aether("app", "open", link.slice(0, -2)), /truncated/);
+  await bob.aether("app", "open", link, "--accept");
+  const carol = await startNode(t, { seed: bob });
+  await carol.aether("app", "open", link);
+  await carol.kill();
+
+  await publish(ada, "a", ["topic:news"], { "index.html": "two" });
+  assert.equal(await ada.aether("app", "link", "a"), link);
+  await untilServed(bob, "two");
+  const { grants, requests } = await bob.json("app", "show", "a");
+  assert.deepEqual(
+    [grants, requests].map(([{ name }]) => name),
+    ["s", "news"],
+  );
+  assert.equal(grants.length, 1);
+  assert.deepEqual((await bob.json("app", "deny", "a", "topic:news")).requests, []);
+
+  await ada.kill();
+  await carol.start();
+  await untilServed(carol, "two");
+
+  // A ticket goes back, and stays there.
+  assert.equal((await carol.json("app", "open", first)).is_following, false);
+  await ada.start();
+  await publish(ada, "a", [], { "index.html": "three" });
+  await untilServed(bob, "three");
+  assert.equal(await shown(carol), "one");
+  await carol.aether("app", "open", link);
+  await untilServed(carol, "three");
+});
+
+test("a node of another mesh is told both names", async (t) => {
+  const inMesh = (name) => startNode(t, { flags: ["--mesh", name] });
+  const [ada, bob] = await Promise.all([inMesh("hers"), inMesh("his")]);
+  await assert.rejects(bob.aether("app", "open", await publish(ada, "a")), /"hers".*"his"/);
+});
