@@ -4,14 +4,16 @@
 import type { DocHandle } from "@automerge/automerge-repo/slim";
 
 import { SpaceAdapter } from "./documents/adapter.js";
+import { type Authors, authorsOf } from "./documents/authors.js";
 import { linkOf } from "./documents/handle.js";
 import type { DocumentStatus } from "./documents/link.js";
-import { SpaceRepo, type SpaceRepoConfig } from "./documents/repo.js";
-import type { SpaceAccess } from "./documents/seat.js";
+import { type DocumentOptions, SpaceRepo, type SpaceRepoConfig } from "./documents/repo.js";
+import type { SpaceAccess } from "./documents/space.js";
 import { type Live, until } from "./live.js";
 import type { Context } from "./types.js";
 
-export { type DocumentStatus, SpaceAdapter, SpaceRepo, type SpaceRepoConfig };
+export { SpaceAdapter, SpaceRepo };
+export type { Authors, DocumentOptions, DocumentStatus, SpaceRepoConfig };
 
 const repos = new WeakMap<Context, Map<string, Promise<SpaceRepo>>>();
 
@@ -25,21 +27,28 @@ export function openRepo(space: SpaceAccess): Promise<SpaceRepo> {
 }
 
 /**
- * Opens a document, with all that the node has of it, or else from the page's storage.
+ * Opens a document. One that the browser has stored opens at once, and catches up afterwards. A
+ * first opening waits for the node's content, unless the node is away or silent.
  *
  * The name **and** the initial content identify it, so `initial` must be a constant. With
  * `{ text: "" }` it is the document that `aether doc` edits.
  */
-export async function openDocument<T extends object>(
+export async function openDocument<T extends object, Added = unknown>(
   space: SpaceAccess,
   name: string,
   initial: T,
-): Promise<DocHandle<T>> {
-  return (await openRepo(space)).named(name, initial);
+  options?: DocumentOptions<Added>,
+): Promise<DocHandle<T & Added>> {
+  return (await openRepo(space)).named(name, initial, options);
 }
 
 export function documentStatus<T>(handle: DocHandle<T>): Live<DocumentStatus> {
   return linkOf(handle).status;
+}
+
+/** Returns who wrote what, as the nodes have signed it. Works offline. */
+export function documentAuthors<T>(handle: DocHandle<T>): Live<Authors> {
+  return authorsOf(linkOf(handle));
 }
 
 /** Waits, through breaks, until the node has synced all edits. Fails with the status's error. */
@@ -50,7 +59,5 @@ export async function flushDocument<T>(handle: DocHandle<T>): Promise<void> {
 
 /** Drops all that the node lacks of a document, and returns the content from before. */
 export async function resetDocument<T>(handle: DocHandle<T>): Promise<T> {
-  const before = handle.doc();
-  await linkOf(handle).reset();
-  return before;
+  return (await linkOf(handle).reset()) as T;
 }

@@ -9,9 +9,12 @@ import { BROWSERS, eventually, launch, open, untilKept } from "./support.mjs";
 const files = await bundle(`
   import { connect } from "../dist/index.js";
   import { documentStatus, openDocument, openRepo } from "../dist/documents.js";
+  // As on a page without HTTPS.
+  if (location.search === "?plain") delete Navigator.prototype.locks;
   const space = (await connect()).space("s");
   const notes = await openDocument(space, "notes", { text: "" });
   window.read = () => ({ text: notes.doc().text, unsent: documentStatus(notes).get().unsent });
+  window.actor = () => A.getActorId(notes.doc());
   window.type = async (letters) => {
     for (const letter of letters) notes.change((doc) => A.splice(doc, ["text"], 0, 0, letter));
     await (await openRepo(space)).flush();
@@ -31,13 +34,14 @@ for (const name of BROWSERS) {
     await eventually(async () => (await read(closes)).text.length === 4);
 
     await Promise.all([type(stays, "efg"), node.kill()]);
+    await eventually(async () => (await read(closes)).text.length === 7);
     await type(closes, "hi");
     await closes.close();
     const heldLocks = () => stays.evaluate(() => navigator.locks.query());
     const isSeat = ({ name }) => name.includes("/seats/");
     await eventually(async () => (await heldLocks()).held.filter(isSeat).length === 1);
     const reopened = await openTab();
-    assert.match((await read(reopened)).text, /^ih..../);
+    assert.match((await read(reopened)).text, /^ihgfe....$/);
     await type(reopened, "jk");
     // This tab never had a lane, and never comes back.
     const third = await openTab();
@@ -53,3 +57,18 @@ for (const name of BROWSERS) {
     });
   });
 }
+
+test("without Web Locks, tabs write in different lanes, and later pages reuse them", async (t) => {
+  const [node, browser] = await Promise.all([startSpace(t, { files }), launch(t)]);
+  const openTab = () => open(browser, `${node.url("a")}/?plain`, () => Boolean(window.type));
+  const tabs = await Promise.all([openTab(), openTab()]);
+  const actors = () => Promise.all(tabs.map((tab) => tab.evaluate(() => window.actor())));
+  await Promise.all([type(tabs[0], "ab"), type(tabs[1], "cd")]);
+  const before = await actors();
+  assert.notEqual(before[0], before[1]);
+  await tabs[1].reload();
+  await eventually(() => tabs[1].evaluate(() => Boolean(window.type)));
+  await type(tabs[1], "e");
+  assert.deepEqual(await actors(), before);
+  await eventually(async () => assert.equal([...(await node.text())].sort().join(""), "abcde"));
+});

@@ -1,14 +1,13 @@
 // Rewriting changes, with Automerge as the judge.
 
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
 import { test } from "node:test";
 
 import * as A from "@automerge/automerge";
 
 import { readChange, readOperations, writeChange } from "../dist/documents/change.js";
+import { addFields, isDerived } from "../dist/documents/fields.js";
 import { isWithinLimits, rewrite } from "../dist/documents/rewrite.js";
-import { sha256 } from "../dist/documents/sha256.js";
 
 const EDITS = [
   (doc, n) => (doc[`key ${n % 3}`] = [1.5, NaN, -n, 2n ** 60n, null, true, new Date(n)][n % 7]),
@@ -20,11 +19,15 @@ const EDITS = [
 ];
 const initial = () => A.from({ text: "some text", list: [0], count: new A.Counter() }, "80");
 
-test("SHA-256 is right at each length of padding", () => {
-  for (let length = 0; length < 200; length++) {
-    const bytes = Uint8Array.from({ length }, (_, at) => 7 * at);
-    assert.deepEqual(Buffer.from(sha256(bytes)), createHash("sha256").update(bytes).digest());
-  }
+test("added fields are created by the same changes as in Rust", () => {
+  const folders = [{ url: new A.ImmutableString("inbox") }];
+  const added = { tags: [], folders, summary: "né", views: new A.Counter(10) };
+  const { doc, changes } = addFields(A.init(), { added });
+  assert.deepEqual(A.toJS(doc), { added });
+  assert.ok(changes.every(isDerived));
+  // From `derived_changes_are_stable_and_bound_to_their_actors`, which has two more fields.
+  const rusts = "539734df 6b28f75d 763a673f e7aa1cfa fed704b0 ffbe20d3".split(" ");
+  assert.equal(A.getHeads(doc).filter((head) => rusts.includes(head.slice(0, 8))).length, 4);
 });
 
 test("changes of concurrent authors encode to Automerge's bytes", () => {

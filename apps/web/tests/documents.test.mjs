@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { cpSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
@@ -11,30 +11,10 @@ import * as A from "@automerge/automerge";
 import { generateAutomergeUrl } from "@automerge/automerge-repo";
 import WebSocket from "ws";
 
-import {
-  documentStatus,
-  flushDocument,
-  openDocument,
-  openRepo,
-  resetDocument,
-} from "../dist/documents.js";
+import { documentStatus, flushDocument, openDocument, resetDocument } from "../dist/documents.js";
 import { memoryStorage } from "../dist/index.js";
-import { startSpace } from "./documents-support.mjs";
-import { client, eventually, folder, publish } from "./support.mjs";
-
-async function openNotes(t, node, options, app = "a") {
-  const page = await client(t, node.url(app), options);
-  const space = page.space("s");
-  const notes = await openDocument(space, "notes", { text: "" });
-  return {
-    space,
-    notes,
-    repo: await openRepo(space),
-    close: () => page.close(),
-    type: (text) => notes.change((doc) => A.splice(doc, ["text"], doc.text.length, 0, text)),
-    untilText: (text) => eventually(() => notes.doc().text === text),
-  };
-}
+import { backUp, OlderNode, openNotes, startSpace, untilCurrent } from "./documents-support.mjs";
+import { eventually, folder, publish } from "./support.mjs";
 
 test("pages and the API edit one text, at two nodes", async (t) => {
   const one = await startSpace(t);
@@ -140,8 +120,8 @@ test("at one node", async (t) => {
     const reloads = Number(process.env.AETHER_RELOADS ?? 70);
     for (let reload = 0; reload < reloads; reload++) {
       const page = await openNotes(t, node, { storage });
-      actors.add(A.getActorId(page.notes.doc()));
       page.type("r");
+      actors.add(A.getActorId(page.notes.doc()));
       if (reload % 10) await flushDocument(page.notes);
       page.close();
     }
@@ -150,8 +130,9 @@ test("at one node", async (t) => {
     assert.ok((await storage.list("documents/")).length < 68);
   });
 
-  await t.test("edits move on when their lane has gone to a newer holder", async () => {
-    const old = await openNotes(t, node);
+  await t.test("edits move on when an older node has given their lane away", async (t) => {
+    const node = await startSpace(t);
+    const old = await openNotes(t, node, { WebSocket: OlderNode });
     const before = old.notes.doc().text;
     old.repo.networkSubsystem.disconnect();
     old.type("o");
@@ -161,9 +142,9 @@ test("at one node", async (t) => {
         holder: `${holder}`,
       });
     }
-    const newer = await openNotes(t, node);
-    assert.equal(A.getActorId(newer.notes.doc()), A.getActorId(old.notes.doc()));
+    const newer = await openNotes(t, node, { WebSocket: OlderNode });
     newer.notes.change((doc) => A.splice(doc, ["text"], 0, 0, "n"));
+    assert.equal(A.getActorId(newer.notes.doc()), A.getActorId(old.notes.doc()));
     await flushDocument(newer.notes);
     const patched = { text: old.notes.doc().text };
     old.notes.on("change", ({ patches }) => A.applyPatches(patched, patches));
@@ -223,8 +204,12 @@ test("an edit whose answer is lost counts once, though the node has a new feed",
   await node.start();
   const second = await openNotes(t, node, { storage });
   await flushDocument(second.notes);
-  assert.notEqual(A.getActorId(second.notes.doc()), A.getActorId(first.notes.doc()));
   assert.equal(await node.text(), "sent unsent");
+  assert.deepEqual(second.notes.heads(), first.notes.heads());
+  await eventually(() => {
+    second.type("");
+    assert.notEqual(A.getActorId(second.notes.doc()), A.getActorId(first.notes.doc()));
+  });
   const { repo } = await openNotes(t, node);
   await eventually(async () => (await repo.find(url)).doc().isNew);
 });
@@ -251,6 +236,7 @@ test("a deleted document leaves open and closed pages, and its name is free", as
     ["a++", {}],
   ]) {
     const page = await openNotes(t, node, options);
+    await untilCurrent(page.notes);
     assert.equal(page.notes.doc().text, before);
     page.type("+");
     await flushDocument(page.notes);
@@ -262,18 +248,12 @@ test("a deleted document leaves open and closed pages, and its name is free", as
 test("edits wait while a restored node lacks their past", async (t) => {
   t.mock.method(console, "error", () => {});
   const node = await startSpace(t);
-  const backup = folder();
-  await node.kill();
-  cpSync(node.data, backup, { recursive: true });
-  await node.start();
+  const restore = await backUp(node);
+  await fetch(`${node.api}/v1/spaces/s/documents/notes/text`, { method: "PUT", body: "lost " });
   const page = await openNotes(t, node);
-  page.type("lost ");
-  await flushDocument(page.notes);
   const archive = join(folder(), "s.space");
   await node.aether("space", "export", "s", archive);
-  await node.kill();
-  rmSync(node.data, { recursive: true });
-  cpSync(backup, node.data, { recursive: true });
+  await restore();
   page.type("and found");
   await assert.rejects(page.repo.find(generateAutomergeUrl()), /unavailable/);
   await node.start();

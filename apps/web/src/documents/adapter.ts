@@ -1,9 +1,19 @@
 import { type Message, NetworkAdapter, type PeerId } from "@automerge/automerge-repo/slim";
 
 import { live, type Live, type Stop } from "../live.js";
+import { within } from "../util.js";
 import type { Address } from "./address.js";
-import { sendOrphans } from "./orphans.js";
-import { listUnsent, mayWrite, Seat, type SpaceAccess } from "./seat.js";
+import { Pool } from "./pool.js";
+import { Seat } from "./seat.js";
+import type { SpaceAccess } from "./space.js";
+import { listUnfinished } from "./store.js";
+
+/** How long a page without a leased lane waits for one, before it starts in a free lane. */
+const LEASE_MS = 300;
+
+const pools = new WeakMap<SpaceAdapter, Pool>();
+
+export const poolOf = (adapter: SpaceAdapter) => pools.get(adapter) as Pool;
 
 /** A `SpaceRepo`'s connection to a space, which is its only peer. */
 export class SpaceAdapter extends NetworkAdapter {
@@ -19,16 +29,16 @@ export class SpaceAdapter extends NetworkAdapter {
   ) {
     super();
     [this.online, this.#setOnline] = live(false);
-    sendOrphans(seat, this.online);
+    pools.set(this, new Pool(seat, this.online));
     seat.space.context.closed.addEventListener("abort", () => this.disconnect());
   }
 
   /** Returns an adapter for one repo. Works offline. */
   static async open(space: SpaceAccess): Promise<SpaceAdapter> {
     const seat = await Seat.take(space);
-    // Each document asks again, and reports a failure.
-    if (mayWrite(space)) await seat.lease().catch(() => {});
-    return new SpaceAdapter(seat, (await listUnsent(space)).get(seat.holder) ?? []);
+    const adapter = new SpaceAdapter(seat, await listUnfinished(space));
+    await Promise.all([poolOf(adapter).ready, seat.lane ?? within(LEASE_MS, seat.tryLease())]);
+    return adapter;
   }
 
   isReady(): boolean {

@@ -71,9 +71,9 @@ export function inGeneration(address: Address, generation: number): Address {
   return { ...address, collection };
 }
 
-/** Returns a lane's actor in a document. Without a lane, any unique actor does for now. */
-export function actorOf(space: string, { collection }: Address, lane?: string): string {
-  const writer = lane ? fromHex(lane) : crypto.getRandomValues(new Uint8Array(16));
+/** Returns a lane's actor in a document. */
+export function actorOf(space: string, { collection }: Address, lane: string): string {
+  const writer = fromHex(lane);
   const actor = hash("aether 2026-11 document actor v1", fromHex(space), collection, writer);
   return toHex(actor.subarray(0, 16));
 }

@@ -2,7 +2,7 @@
 // is a numbered list of its recent messages.
 
 import { openPresence } from "../presence.js";
-import { mayWrite, type SpaceAccess } from "./seat.js";
+import { mayWrite, type SpaceAccess } from "./space.js";
 
 const RECENT_MS = 2000;
 /** Older messages are left out beyond this size, since a node's pages share 4 KiB. */

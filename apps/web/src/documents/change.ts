@@ -1,6 +1,8 @@
 // Automerge's format of a change. Values stay encoded: Automerge's own `decodeChange` and
 // `encodeChange` fail on byte arrays, large integers and NaN, and alter the values of marks.
 
+import { sha256 } from "@noble/hashes/sha2.js";
+
 import { fromHex, join } from "../ledger/bytes.js";
 import { toHex } from "../util.js";
 import {
@@ -16,7 +18,6 @@ import {
   strings,
   unsigned,
 } from "./columns.js";
-import { sha256 } from "./sha256.js";
 
 const MAGIC = [0x85, 0x6f, 0x4a, 0x83];
 const CHANGE_CHUNK = 1;
@@ -78,10 +79,34 @@ const hashes = list<string>({
   write: (output, hash) => append(output, fromHex(hash)),
 });
 
-function readHeader(input: Input): Header {
-  // Skip the chunk's type and length.
+/** Parses the id of an object, or a cursor. */
+export function parseId(text: string | null | undefined): Id {
+  const [, counter, actor] = /^-?(\d+)@([0-9a-f]+)$/.exec(text ?? "") ?? [];
+  return actor ? { actor, counter: Number(counter) } : {};
+}
+
+export function concat(pieces: Uint8Array[]): Uint8Array {
+  const all = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.length, 0));
+  let at = 0;
+  for (const piece of pieces) {
+    all.set(piece, at);
+    at += piece.length;
+  }
+  return all;
+}
+
+/** Reads the start of a chunk, and returns the length of the rest. */
+function readLength(input: Input): number {
   input.take(UNHASHED + 1);
-  unsigned.read(input);
+  return unsigned.read(input);
+}
+
+export function bodyOf({ bytes }: Change): Uint8Array {
+  return bytes.subarray(-readLength(new Input(bytes)));
+}
+
+function readHeader(input: Input): Header {
+  readLength(input);
   return {
     deps: hashes.read(input),
     actor: sized.read(input),
@@ -94,6 +119,17 @@ function readHeader(input: Input): Header {
 
 export function readChange(bytes: Uint8Array): Change {
   return { ...readHeader(new Input(bytes)), hash: toHex(sha256(bytes.subarray(UNHASHED))), bytes };
+}
+
+/** Reads changes that follow each other. */
+export function readChanges(bytes: Uint8Array): Change[] {
+  const changes = [];
+  for (const input = new Input(bytes); !input.isDone;) {
+    const start = input.position;
+    input.take(readLength(input));
+    changes.push(readChange(bytes.slice(start, input.position)));
+  }
+  return changes;
 }
 
 /** Returns what some changes depend on, apart from each other. */

@@ -8,6 +8,10 @@ export class Input {
 
   constructor(readonly bytes: Uint8Array = new Uint8Array()) {}
 
+  get position(): number {
+    return this.#at;
+  }
+
   get isDone(): boolean {
     return this.#at >= this.bytes.length;
   }

@@ -2,17 +2,14 @@
 // the app never sees a change that is too large or has a foreign actor.
 
 import * as A from "@automerge/automerge/slim";
-import {
-  decodeHeads,
-  type DocHandle,
-  type DocHandleChangePayload,
-  encodeHeads,
-} from "@automerge/automerge-repo/slim";
+import { decodeHeads, type DocHandle, encodeHeads } from "@automerge/automerge-repo/slim";
 
+import type { Stop } from "../live.js";
 import { NodeError } from "../types.js";
-import { Link } from "./link.js";
-import type { Doc, Replica } from "./replica.js";
-import { mayWrite, type SpaceAccess } from "./seat.js";
+import type { Doc } from "./history.js";
+import type { Link } from "./link.js";
+import { mirror } from "./mirror.js";
+import { mayWrite, type SpaceAccess } from "./space.js";
 
 const links = new WeakMap<object, Link>();
 
@@ -31,63 +28,26 @@ export function checkWritable(space: SpaceAccess): void {
   );
 }
 
-/** Returns patches that replace all content. Automerge can't compare two different histories. */
-function replacement({ before, after }: A.PatchInfo<unknown>): A.Patch[] {
-  const gone = Object.keys(before).filter((key) => !Object.hasOwn(after, key));
-  const deletions = gone.map((key): A.Patch => ({ action: "del", path: [key] }));
-  return [...deletions, ...A.diff(after, [], A.getHeads(after))];
-}
-
-/** Returns a function that makes the handle show the replica's document. */
-function mirror(handle: DocHandle<unknown>, replica: Replica): () => void {
-  const update = handle.update.bind(handle);
-  const emit = handle.emit.bind(handle);
-  let shown: Doc | undefined;
-  let rewrites = 0;
-  let rewritten: A.PatchInfo<unknown> | undefined;
-  handle.emit = (name, ...values) => {
-    const patchInfo = rewritten;
-    const { doc } = (values[0] ?? {}) as Partial<DocHandleChangePayload<unknown>>;
-    if (!patchInfo || doc !== patchInfo.after) return emit(name, ...values);
-    // The handle's own patches for a rewritten history are wrong or missing.
-    if (name === "change") return false;
-    emit(name, ...values);
-    return emit("change", { handle, doc, patchInfo, patches: replacement(patchInfo) });
-  };
-  return () => {
-    const { doc } = replica;
-    if (doc === shown || handle.isDeleted() || handle.isUnloaded()) return;
-    if (shown && rewrites !== replica.rewrites) {
-      rewritten = { before: shown, after: doc, source: "change" };
-    }
-    rewrites = replica.rewrites;
-    shown = doc;
-    update(() => doc);
-  };
-}
-
-export function bind(handle: DocHandle<unknown>, replica: Replica): Link {
-  const link = new Link(replica, mirror(handle, replica));
+/** Makes a handle show and edit a link's replica, until the returned function is called. */
+export function bind(handle: DocHandle<unknown>, link: Link): Stop {
+  const { replica } = link;
+  const stop = replica.changed.watch(mirror(handle, () => replica.copy.doc));
   links.set(handle, link);
   const edit = (make: (doc: Doc) => Doc, isPlain: boolean) => {
-    checkWritable(replica.store.seat.space);
+    checkWritable(replica.store.space);
     if (!handle.isReady()) throw new Error(`can't edit ${handle.url}: it is ${handle.state}`);
-    try {
-      const last = replica.edit(make, isPlain).at(-1);
-      return last && encodeHeads([last.hash]);
-    } finally {
-      link.advance();
-    }
+    const last = replica.edit(make, isPlain).at(-1);
+    return last && encodeHeads([last.hash]);
   };
   handle.update = (make) => void edit(make, false);
   handle.change = (change, options = {}) =>
     void edit((doc) => A.change(doc, options, change), true);
   handle.changeAt = (version, change, options = {}) => {
     const heads = decodeHeads(version);
-    if (heads.toSorted().join() === A.getHeads(replica.doc).toSorted().join()) {
+    if (heads.toSorted().join() === A.getHeads(replica.copy.doc).toSorted().join()) {
       return edit((doc) => A.change(doc, options, change), true);
     }
-    if (!A.hasHeads(replica.doc, heads)) {
+    if (!A.hasHeads(replica.copy.doc, heads)) {
       throw new RangeError(`${handle.url} has no version ${version.join()}: read heads() again`);
     }
     return edit((doc) => A.changeAt(doc, heads, options, change).newDoc, false);
@@ -95,5 +55,5 @@ export function bind(handle: DocHandle<unknown>, replica: Replica): Link {
   handle.merge = () => {
     throw new Error("documents of a space share no history, so they can't merge: use changeAt()");
   };
-  return link;
+  return stop;
 }

@@ -1,21 +1,30 @@
-// Keeps a replica in step with the node. On each connection it leases, then catches up, and only
-// then sends: by that time it knows which of its changes arrived in a lane that has ended.
+// Keeps a replica in step with the node. On each connection it catches up, settles what the node no
+// longer has, and only then sends.
 
-import { live, type Live, type Stop } from "../live.js";
+import * as A from "@automerge/automerge/slim";
+
+import { live, type Live, type Stop, when } from "../live.js";
 import { NodeError } from "../types.js";
-import { fromBase64, path, sleep, toBase64 } from "../util.js";
-import { type Change, readChange } from "./change.js";
+import { fromBase64, within } from "../util.js";
+import { concat, readChange } from "./change.js";
+import { type Doc, hasAll, hashesOf, pastOf } from "./history.js";
+import { type Batch, followDeletion, receive, resend } from "./receive.js";
+import { drop, reset, rewriteMisfits } from "./repair.js";
 import type { Replica } from "./replica.js";
-import { mayWrite } from "./seat.js";
+import { type Refusal, Sender } from "./sender.js";
+import { isOlderNode, routeOf } from "./space.js";
+import type { News } from "./tabs.js";
 
 const RETRY_MS = 500;
-const REQUEST_BYTES = 2 << 20;
+/** How long the node may take to send a change that another tab has from it. */
+const LAG_MS = 3000;
+/** How long a page waits for the node to begin its answer. */
+const SILENCE_MS = 10_000;
 /** Naming fewer heads only makes the node send more. */
 const MAX_HEADS = 32;
-const DISK_FULL = 507;
 
 export interface DocumentStatus {
-  /** The number of this page's changes that the node has not synced yet. */
+  /** The number of this browser's changes that the node has not synced yet. */
   unsent: number;
   /** Whether the page has caught up with the node, and follows it. */
   isCurrent: boolean;
@@ -30,88 +39,127 @@ interface About {
   /** How many documents of this name were deleted before this one. */
   generation?: number;
   warning?: string | null;
+  /** Those of the page's heads that the node knows, but that don't count. */
+  dropped?: string[];
 }
 
 interface ChangesEvent extends About {
-  changes: string[];
+  changes?: string[];
+  snapshot?: string | null;
   version: string[] | null;
 }
 
-/** What holds for one lease on one connection. */
+/** What holds for one stream of changes. */
 interface Attempt extends About {
+  /** The page's version when it asked. */
+  since: string[];
+  /** The changes up to that version that the node lacked, and the lost ones that it still lacks. */
+  lacking: Set<string>;
+  lost: string[];
+  refusal?: Refusal;
   stop?: Stop;
-  lane?: string;
+  isOpen?: boolean;
   version?: string[];
-  /** The last change that the node has acknowledged. */
-  sent?: Change;
-  isSending?: boolean;
-  isAhead?: boolean;
-  leaseError?: Error;
+  sender?: Sender;
+  lag?: { hash: string; timer: ReturnType<typeof setTimeout> };
   error?: Error;
 }
 
-const isTemporary = (error: unknown) =>
-  error instanceof NodeError && error.isTemporary && error.status !== DISK_FULL;
+function toBatch(events: ChangesEvent[], version: string[]): Batch {
+  const encoded = events.flatMap(({ changes }) => changes ?? []);
+  const changes = encoded.map((change) => readChange(fromBase64(change)));
+  const parts = events.flatMap(({ snapshot }) => (snapshot ? [fromBase64(snapshot)] : []));
+  return { changes, snapshot: parts.length ? concat(parts) : undefined, version };
+}
 
 export class Link {
   readonly status: Live<DocumentStatus>;
+  /** Resolves when the stored copy is loaded. */
+  readonly loaded: Promise<void>;
+  /** The actors of the changes that have come since the page caught up. */
+  readonly actors = new Set<string>();
   readonly #setStatus: (status: DocumentStatus) => void;
-  readonly #route: string;
-  readonly #aheadError = new Error(
+  readonly #lostError = new Error(
     "the node lacks changes that it had before: wait until its peers send them, " +
       "or call resetDocument()",
   );
   #attempt?: Attempt;
-  #wasRefused = false;
+  #stop?: Stop;
 
-  /** `show` is called whenever the replica may have changed. */
+  /** Loads the replica unless it is new, and follows the node whenever `online` holds. */
   constructor(
     readonly replica: Replica,
-    readonly show: () => void = () => {},
+    readonly online: Live<boolean>,
+    isNew: boolean,
   ) {
     [this.status, this.#setStatus] = live<DocumentStatus>({ unsent: 0, isCurrent: false });
-    const { name, template } = replica.store.address;
-    const space = this.#seat.space.grant.id;
-    this.#route = path`/v1/spaces/${space}/documents/${name}/changes?template=${template}`;
-    replica.onStorageError = () => this.advance();
-  }
-
-  get #seat() {
-    return this.replica.store.seat;
-  }
-
-  /** Follows the node whenever `online` holds. */
-  start(online: Live<boolean>): Stop {
-    const stop = online.watch((isOnline) => this.#restart(isOnline));
-    return () => {
-      stop();
-      this.#restart(false);
-    };
-  }
-
-  /** Waits until the status passes a test, or `online` ends. */
-  async until(test: (status: DocumentStatus) => unknown, online: Live<boolean>): Promise<void> {
-    let stops: Stop[] = [];
-    await new Promise<void>((resolve) => {
-      const check = () => (test(this.status.get()) || !online.get()) && resolve();
-      stops = [this.status.watch(check), online.watch(check)];
+    this.loaded = replica.inTurn(async () => {
+      if (!isNew) await replica.load(true);
+      await rewriteMisfits(replica);
+      if (!replica.isClosed) this.#stop = online.watch(() => this.#restart());
     });
-    for (const stop of stops) stop();
+    replica.afterShow = () => this.#advance();
   }
 
-  /** Sends what can be sent, and shows the replica and its status. */
-  advance(): void {
+  close(): void {
+    this.replica.isClosed = true;
+    this.#stop?.();
+    this.#restart();
+  }
+
+  /** Waits until the status passes a test or has an error, or the page is offline. */
+  until(test: (status: DocumentStatus) => boolean): Promise<void> {
+    const { status, online, replica } = this;
+    const isOver = () => status.get().error || !online.get() || replica.isClosed;
+    return when([status, online], () => test(status.get()) || isOver());
+  }
+
+  /** Waits until the page has caught up, unless the node is away or silent. */
+  async catchUp(): Promise<void> {
+    const current = this.until(({ isCurrent }) => isCurrent);
+    await within(SILENCE_MS, current);
+    if (this.#attempt?.isOpen) await current;
+  }
+
+  hear(news: News): void {
+    const { replica } = this;
+    const take = async () => {
+      if (replica.isClosed) return;
+      await replica.hear(news);
+      await rewriteMisfits(replica);
+      if (this.#attempt && (news.piece || news.isReplaced)) this.#compare(this.#attempt);
+      this.#advance();
+    };
+    replica.inTurn(take).catch(console.error);
+  }
+
+  async reset(): Promise<Doc> {
+    const { replica } = this;
+    await this.catchUp();
+    const before = await replica.inTurn(async () => {
+      const version = this.#attempt?.version;
+      if (!version) throw new NodeError(0, "can't reset a document while the node is away");
+      this.#attempt?.sender?.stop();
+      return reset(replica, version).finally(() => this.#restart());
+    });
+    await replica.seat.tryLease();
+    if (replica.storageError) throw replica.storageError;
+    return before;
+  }
+
+  /** Sends what can be sent, and shows the status. */
+  #advance(): void {
+    const { copy, store, storageError } = this.replica;
     const attempt = this.#attempt;
-    if (attempt) void this.#send(attempt);
-    this.show();
-    const unsent = this.replica.unsent.length;
+    const isAhead = Boolean(attempt?.lost.length);
+    if (!attempt?.error) attempt?.sender?.advance(attempt.lost);
+    const unsent = copy.unsent.size;
     const isCurrent = Boolean(attempt?.version);
-    let error = attempt?.error ?? this.replica.storageError;
-    if (attempt?.isAhead) error ??= this.#aheadError;
-    if (unsent) error ??= attempt?.leaseError;
+    let error = attempt?.error ?? attempt?.sender?.error ?? storageError;
+    if (isAhead) error ??= this.#lostError;
     const old = this.status.get();
     if (error && error !== old.error) {
-      console.error(`document ${this.replica.store.address.name}: ${error.message}`);
+      console.error(`document ${store.address.name}: ${error.message}`);
     }
     const warning = attempt?.warning ?? undefined;
     if (warning && warning !== old.warning) console.warn(warning);
@@ -120,122 +168,104 @@ export class Link {
     this.#setStatus({ unsent, isCurrent, error, ...(warning && { warning }) });
   }
 
-  async reset(): Promise<void> {
-    const attempt = this.#attempt;
-    const version = attempt?.version;
-    if (!version) throw new NodeError(0, "can't reset a document while the node is not connected");
-    attempt.stop?.();
-    // Nothing is received while the stored copy is replaced.
-    const pause = (this.#attempt = {});
-    const stored = this.replica.reset(version);
-    this.advance();
-    await stored.finally(() => pause === this.#attempt && this.#restart(true));
-  }
-
-  #restart(isOnline: boolean): void {
-    this.#attempt?.stop?.();
-    this.#attempt = isOnline ? {} : undefined;
-    if (this.#attempt) void this.#follow(this.#attempt);
-    this.advance();
-  }
-
-  async #retry(attempt: Attempt): Promise<void> {
-    await sleep(RETRY_MS);
-    if (attempt === this.#attempt) this.#restart(true);
-  }
-
-  async #follow(attempt: Attempt): Promise<void> {
-    const { space } = this.#seat;
-    try {
-      if (mayWrite(space) || this.replica.unsent.length) attempt.lane = await this.#seat.lease();
-    } catch (error) {
-      if (isTemporary(error)) return this.#retry(attempt);
-      attempt.leaseError = error as Error;
+  #restart(refusal?: Refusal): void {
+    const old = this.#attempt;
+    old?.stop?.();
+    old?.sender?.stop();
+    clearTimeout(old?.lag?.timer);
+    this.#attempt = undefined;
+    if (this.online.get() && !this.replica.isClosed) {
+      const since = this.replica.copy.baseHeads();
+      this.#attempt = { since, lacking: new Set(), lost: [], refusal };
+      this.#follow(this.#attempt);
     }
-    if (attempt !== this.#attempt) return;
-    let batch: string[][] = [];
-    const route = () =>
-      `${this.#route}&since=${this.replica.baseHeads().slice(0, MAX_HEADS).join()}`;
+    this.#advance();
+  }
+
+  #follow(attempt: Attempt): void {
+    const { space, address } = this.replica.store;
+    const since = `&since=${attempt.since.slice(0, MAX_HEADS).join()}`;
+    const query = isOlderNode(space) ? since : `${since}&snapshot=true`;
+    const events: ChangesEvent[] = [];
+    const failed = (error: Error) => {
+      attempt.error = error;
+      this.#advance();
+    };
+    const route = routeOf(space, address, "changes") + query;
     attempt.stop = space.context.routes.watch<ChangesEvent>(route, {
       opened: () => {
-        batch = [];
-        attempt.generation = attempt.warning = undefined;
+        // The node has ended the stream, as it does after a deletion.
+        if (attempt.isOpen) this.#restart();
+        attempt.isOpen = true;
       },
-      event: ({ changes, version, ...about }) => {
-        Object.assign(attempt, about);
-        batch.push(changes);
-        if (version) this.#receive(attempt, batch.splice(0).flat(), version);
+      event: (event) => {
+        attempt.generation ??= event.generation;
+        attempt.warning ??= event.warning;
+        attempt.dropped ??= event.dropped;
+        events.push(event);
+        const { version } = event;
+        if (!version) return;
+        const parts = events.splice(0);
+        this.replica.inTurn(() => this.#receive(attempt, toBatch(parts, version))).catch(failed);
       },
-      failed: (error) => {
-        if (isTemporary(error)) return void this.#retry(attempt);
-        attempt.error = error;
-        this.advance();
-      },
+      failed,
     });
   }
 
-  #receive(attempt: Attempt, changes: string[], version: string[]): void {
-    try {
-      this.replica.receive(changes.map((change) => readChange(fromBase64(change))));
-      const wasReady = attempt.version && !attempt.isAhead;
-      attempt.version = version;
-      attempt.isAhead = this.replica.isAheadOf(version);
-      const { store } = this.replica;
-      const { generation = 0 } = attempt;
-      // What the node lacks is of a deleted document. The next attempt takes up the new one.
-      // A lower generation may be a restored node's, so unsent edits then wait.
-      const isOutdated = this.replica.unsent.length
-        ? generation > store.generation
-        : generation !== store.generation;
-      if (attempt.isAhead && isOutdated) {
-        return void this.reset().catch(console.error);
-      }
-      const isNew = !attempt.isAhead && generation !== store.generation;
-      if (isNew) {
-        store.setGeneration(generation).catch(console.error);
-        attempt.error = undefined;
-      }
-      if (attempt.lane && !attempt.isAhead && (isNew || !wasReady)) {
-        this.replica.moveTo(attempt.lane);
-      }
-    } catch (error) {
-      attempt.error = error as Error;
-    }
-    this.advance();
+  async #receive(attempt: Attempt, batch: Batch): Promise<void> {
+    const { replica } = this;
+    if (attempt !== this.#attempt) return;
+    const previous = attempt.version;
+    if (!previous) await followDeletion(replica, attempt.generation ?? 0, batch);
+    // Another tab has heard of a deletion.
+    else if (attempt.sender && !this.#isSameDocument(attempt)) return this.#restart();
+    for (const { actor } of batch.changes) this.actors.add(actor);
+    await receive(replica, batch);
+    const isWhole = hasAll(replica.copy.doc, batch.version);
+    if (!previous && isWhole) await this.#settle(attempt, batch.version);
+    if (attempt !== this.#attempt) return;
+    attempt.version = batch.version;
+    if (!previous && this.#isSameDocument(attempt)) attempt.sender = this.#newSender(attempt);
+    this.#compare(attempt, previous);
+    this.#advance();
   }
 
-  /** Returns the changes for the next request. */
-  #due(attempt: Attempt): Change[] {
-    const isReady = attempt.lane && attempt.version && !attempt.isAhead && !attempt.error;
-    if (!isReady || attempt !== this.#attempt) return [];
-    const { unsent } = this.replica;
-    let bytes = 0;
-    return unsent
-      .slice(unsent.findIndex((change) => change === attempt.sent) + 1)
-      .filter((change) => (bytes += change.bytes.length) <= REQUEST_BYTES);
+  #isSameDocument({ generation = 0 }: Attempt): boolean {
+    return generation === this.replica.store.generation;
   }
 
-  async #send(attempt: Attempt): Promise<void> {
-    if (attempt.isSending) return;
-    const due = this.#due(attempt);
-    if (!due.length) return;
-    attempt.isSending = true;
-    try {
-      await this.replica.rewriteStored;
-      if (attempt !== this.#attempt) return;
-      const { space, holder } = this.#seat;
-      const changes = due.map(({ bytes }) => toBase64(bytes));
-      await space.context.routes.call("POST", this.#route, { holder, changes });
-      attempt.sent = due.at(-1);
-      this.#wasRefused = false;
-    } catch (error) {
-      if (isTemporary(error)) return this.#retry(attempt);
-      // The lease may have ended, so a refusal stands only if it is repeated under a new one.
-      this.#wasRefused = !this.#wasRefused;
-      if (this.#wasRefused) return this.#retry(attempt);
-      attempt.error = error as Error;
-    }
-    attempt.isSending = false;
-    this.advance();
+  #newSender(attempt: Attempt): Sender {
+    const refused = (refusal: Refusal) => {
+      attempt.sender?.stop();
+      const retry = () => attempt === this.#attempt && this.#restart(refusal);
+      setTimeout(retry, attempt.refusal ? RETRY_MS : 0);
+    };
+    return new Sender(this.replica, { changed: () => this.#advance(), refused }, attempt.refusal);
+  }
+
+  /** Drops the changes that no longer count, and sends this browser's again if they were lost. */
+  async #settle(attempt: Attempt, version: string[]): Promise<void> {
+    const { replica } = this;
+    const lacking = pastOf(A.getChangesMetaSince(replica.copy.doc, version), attempt.since);
+    const dropped = hashesOf(pastOf(lacking, attempt.dropped ?? []));
+    const lost = lacking.filter(({ hash }) => !dropped.has(hash) && !replica.copy.isLocal(hash));
+    attempt.lacking = hashesOf(lacking);
+    if (this.#isSameDocument(attempt)) resend(replica, lost);
+    await drop(replica, version, dropped);
+    attempt.lost = lost.map(({ hash }) => hash);
+  }
+
+  /** Asks the node again if the copy differs from its version for an unknown reason. */
+  #compare(attempt: Attempt, previous: string[] = []): void {
+    const { copy } = this.replica;
+    if (!attempt.version) return;
+    if (!hasAll(copy.doc, attempt.version)) return this.#restart();
+    const beyond = hashesOf(copy.beyond(attempt.version));
+    if (previous.some((head) => beyond.has(head))) return this.#restart();
+    attempt.lost = attempt.lost.filter((hash) => beyond.has(hash));
+    if (attempt.lag && beyond.has(attempt.lag.hash)) return;
+    clearTimeout(attempt.lag?.timer);
+    const hash = [...beyond].find((hash) => !attempt.lacking.has(hash));
+    attempt.lag = hash ? { hash, timer: setTimeout(() => this.#restart(), LAG_MS) } : undefined;
   }
 }

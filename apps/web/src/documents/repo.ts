@@ -10,14 +10,14 @@ import {
 } from "@automerge/automerge-repo/slim";
 
 import type { Stop } from "../live.js";
-import { fromBase64, toBase64 } from "../util.js";
-import type { SpaceAdapter } from "./adapter.js";
+import { fromBase64, sleep, toBase64 } from "../util.js";
+import { poolOf, type SpaceAdapter } from "./adapter.js";
 import { type Address, addressOfId, addressOfName, isNamed } from "./address.js";
 import { type Broadcast, openBroadcasts } from "./broadcast.js";
+import { checkFields } from "./fields.js";
 import { bind, checkWritable } from "./handle.js";
 import type { Link } from "./link.js";
-import { Replica } from "./replica.js";
-import { Store } from "./store.js";
+import type { Pool } from "./pool.js";
 
 /** How long `find` waits for a document that the node lacks, since it may be on its way. */
 const ARRIVAL_MS = 5000;
@@ -29,29 +29,40 @@ export interface SpaceRepoConfig {
   peerId?: PeerId;
 }
 
+export interface DocumentOptions<Added> {
+  /**
+   * The fields that later versions of the app have added, with their defaults, which must be
+   * constants. Pages that first use one while apart edit the same list, text, map or counter.
+   */
+  added?: Added & object;
+}
+
 type Progress<T> = ReturnType<typeof Repo.prototype.findWithProgress<T>>;
 
 interface Opened {
   handle: DocHandle<unknown>;
   link: Link;
-  /** Resolves when the stored copy is loaded. */
-  started: Promise<Stop>;
+  unbind: Stop;
+  /** The repo looks at a new handle a moment later, and would wait a minute for a closed one. */
+  seen: Promise<void>;
 }
 
 /** A `Repo` whose documents are in a space. It stores them in the client's storage. */
 export class SpaceRepo extends Repo {
   readonly #adapter: SpaceAdapter;
+  readonly #pool: Pool;
   readonly #opened = new Map<string, Opened>();
   #broadcasts?: ReturnType<typeof openBroadcasts>;
 
   constructor({ network, peerId, ...others }: SpaceRepoConfig) {
-    // Another storage or peer would bring back changes that were rewritten.
+    // Another storage or peer would bring back changes that were dropped.
     const refused = network.length > 1 ? "second adapter" : Object.keys(others)[0];
     if (refused) throw new TypeError(`a SpaceRepo takes no ${refused}: leave it out`);
     // Changes travel as they are, without Automerge's sync protocol.
     super({ network, peerId, sharePolicy: async () => false });
     const [adapter] = network;
     this.#adapter = adapter;
+    this.#pool = poolOf(adapter);
     adapter.online.subscribe(() => {
       this.#broadcasts?.close();
       const hear = (message: Broadcast) => this.#hear(message);
@@ -60,19 +71,22 @@ export class SpaceRepo extends Repo {
         : undefined;
     });
     adapter.connect(this.peerId);
-    for (const address of adapter.unfinished.slice(0, MAX_OPEN)) {
-      this.#open(address).started.catch(console.error);
-    }
   }
 
   /** Opens a document by its name and initial content. See `openDocument`. */
-  async named<T extends object>(name: string, initial: T): Promise<DocHandle<T>> {
-    const { seat, online } = this.#adapter;
-    const { handle, link, started } = this.#open(addressOfName(seat.space.grant.id, name, initial));
-    await started;
-    await link.until(({ isCurrent, error }) => isCurrent || error, online);
+  async named<T extends object, Added = unknown>(
+    name: string,
+    initial: T,
+    { added }: DocumentOptions<Added> = {},
+  ): Promise<DocHandle<T & Added>> {
+    if (added) checkFields(added);
+    const address = addressOfName(this.#adapter.seat.space.grant.id, name, initial);
+    const { handle, link } = this.#open(address);
+    await link.loaded;
+    if (!link.replica.store.isKnown) await this.#pool.catchUp(link);
+    if (added) link.replica.addFields(added);
     handle.doneLoading();
-    return handle as DocHandle<T>;
+    return handle as DocHandle<T & Added>;
   }
 
   override create<T>(initial?: T): DocHandle<T> {
@@ -112,12 +126,8 @@ export class SpaceRepo extends Repo {
   }
 
   /** Waits until all edits are in the page's storage. */
-  override async flush(ids: string[] = [...this.#opened.keys()]): Promise<void> {
-    for (const id of ids) {
-      const replica = this.#opened.get(id)?.link.replica;
-      await replica?.stored;
-      if (replica?.storageError) throw replica.storageError;
-    }
+  override flush(ids?: string[]): Promise<void> {
+    return this.#pool.flush(ids);
   }
 
   /** Closes a document in this page. The space keeps it. */
@@ -127,6 +137,7 @@ export class SpaceRepo extends Repo {
   }
 
   override async removeFromCache(id: DocumentId): Promise<void> {
+    await this.#opened.get(id)?.seen;
     await super.removeFromCache(id);
     this.#close(id);
   }
@@ -144,23 +155,24 @@ export class SpaceRepo extends Repo {
     handle.on("ephemeral-message-outbound", ({ data }) =>
       this.#broadcasts?.send({ sender: this.peerId, document: address.id, data: toBase64(data) }),
     );
-    const link = bind(handle, new Replica(new Store(this.#adapter.seat, address)));
-    const loaded = isNew ? Promise.resolve() : link.replica.load();
-    const opened = { handle, link, started: loaded.then(() => link.start(this.#adapter.online)) };
+    const link = this.#pool.acquire(address, isNew);
+    const opened = { handle, link, unbind: bind(handle, link), seen: sleep(0) };
     this.#opened.set(address.id, opened);
     return opened;
   }
 
   #close(id: DocumentId): void {
-    this.#opened.get(id)?.started.then((stop) => stop(), console.error);
+    const opened = this.#opened.get(id);
+    if (!opened) return;
+    opened.unbind();
+    this.#pool.release(opened.link);
     this.#opened.delete(id);
   }
 
   /** Marks a document as unavailable unless it turns up. It can still become ready later. */
-  async #search({ handle, link, started }: Opened): Promise<void> {
-    const isFollowed = () =>
-      link.until(({ isCurrent, error }) => isCurrent || error, this.#adapter.online);
-    await started.then(isFollowed, console.error);
+  async #search({ handle, link }: Opened): Promise<void> {
+    await link.loaded.catch(console.error);
+    if (!handle.isReady()) await this.#pool.catchUp(link);
     if (handle.isReady()) return;
     const giveUp = () => DocHandle.prototype.unavailable.call(handle);
     const timer = setTimeout(giveUp, link.status.get().isCurrent ? ARRIVAL_MS : 0);

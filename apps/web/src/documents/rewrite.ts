@@ -50,20 +50,36 @@ function split(operations: Operation[]): Operation[][] {
   return parts;
 }
 
+/** What became of a rewritten change. */
+export interface Move extends Pick<Change, "hash" | "deps" | "actor" | "startOp"> {
+  /** The number of its operations. */
+  count: number;
+  to: { heads: string[]; actor: string; startOp: number };
+}
+
 /**
  * Rewrites changes, which are in causal order, to follow `actor`'s last change in `base`. Changes
- * that do so already keep their bytes.
+ * that do so already keep their bytes. `moves` has the rewritten changes that they build on, and
+ * gains theirs.
  */
-export function rewrite(base: A.Doc<unknown>, changes: Change[], actor: string): Change[] {
+export function rewrite(
+  base: A.Doc<unknown>,
+  changes: Change[],
+  actor: string,
+  moves: Move[] = [],
+): Change[] {
   if (!changes.length) return [];
   const history = A.getChangesMetaSince(base, []);
   const lastOps = new Map(history.map(({ hash, maxOp }) => [hash, maxOp]));
-  const newHashes = new Map<string, string[]>();
-  const newCounters = new Map<string | undefined, Map<number | undefined, number>>();
-  const rename = (id: Id): Id => {
-    const counter = newCounters.get(id.actor)?.get(id.counter);
-    return counter === undefined ? id : { actor, counter };
+  const newHashes = new Map(moves.map(({ hash, to }) => [hash, to.heads]));
+  const newIds = new Map<string, Id>();
+  const renumber = ({ actor, startOp, count, to }: Move) => {
+    for (let at = 0; at < count; at++) {
+      newIds.set(`${startOp + at}@${actor}`, { actor: to.actor, counter: to.startOp + at });
+    }
   };
+  const rename = (id: Id): Id => newIds.get(`${id.counter}@${id.actor}`) ?? id;
+  moves.forEach(renumber);
   let last: { hash: string; seq: number } | undefined;
   last = history.findLast((change) => change.actor === actor);
   const written: Change[] = [];
@@ -72,14 +88,19 @@ export function rewrite(base: A.Doc<unknown>, changes: Change[], actor: string):
     let deps = change.deps.flatMap((dep) => newHashes.get(dep) ?? dep);
     deps = [...new Set(last ? [...deps, last.hash] : deps)];
     let startOp = 1 + Math.max(0, ...deps.map((dep) => lastOps.get(dep) ?? 0));
-    const counters = newCounters.get(change.actor) ?? new Map<number, number>();
-    newCounters.set(change.actor, counters);
     const operations = readOperations(change);
-    for (const [at, operation] of operations.entries()) {
+    const from = {
+      hash: change.hash,
+      deps: change.deps,
+      actor: change.actor,
+      startOp: change.startOp,
+    };
+    const move = { ...from, count: operations.length, to: { heads: deps, actor, startOp } };
+    renumber(move);
+    for (const operation of operations) {
       operation.object = rename(operation.object);
       operation.element = rename(operation.element);
       operation.preds = operation.preds.map(rename);
-      counters.set(change.startOp + at, startOp + at);
     }
     const write = (part: Operation[]) =>
       writeChange({ ...change, actor, deps, startOp, seq: (last?.seq ?? 0) + 1 }, part);
@@ -98,6 +119,8 @@ export function rewrite(base: A.Doc<unknown>, changes: Change[], actor: string):
       last = next;
     }
     newHashes.set(change.hash, deps);
+    move.to.heads = deps;
+    moves.push(move);
   }
   return written;
 }

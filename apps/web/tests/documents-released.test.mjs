@@ -1,0 +1,95 @@
+// What the released package has stored, and nodes of that release. These tests also pass with such
+// a node in AETHER_BUILT.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync, rmSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import * as A from "@automerge/automerge";
+import { build } from "esbuild";
+import WebSocket from "ws";
+
+import { flushDocument } from "../dist/documents.js";
+import { memoryStorage } from "../dist/index.js";
+import { watchEditors } from "./documents-editors.mjs";
+import { OlderNode, openNotes, startSpace, startWire } from "./documents-support.mjs";
+import { eventually, folder, root } from "./support.mjs";
+
+const RELEASE = "585bb696";
+const archive = spawnSync("git", ["archive", `${RELEASE}:apps/web/src`], { cwd: root });
+const skip = archive.status !== 0 && `this clone lacks the commit ${RELEASE}`;
+
+async function importReleased() {
+  const resolveDir = folder();
+  execFileSync("tar", ["-x", "-C", resolveDir], { input: archive.stdout });
+  symlinkSync(join(root, "apps/web/node_modules"), join(resolveDir, "node_modules"));
+  const stdin = { contents: 'export * from "./index"; export * from "./documents";', resolveDir };
+  const outfile = join(resolveDir, "released.mjs");
+  const tsconfigRaw = { compilerOptions: { useDefineForClassFields: false } };
+  await build({ stdin, outfile, tsconfigRaw, bundle: true, packages: "external", format: "esm" });
+  return import(outfile);
+}
+
+for (const lease of ["lasts", "has ended"]) {
+  test(
+    `the released package's unsent edits count once if its lease ${lease}`,
+    { skip },
+    async (t) => {
+      const [node, released] = await Promise.all([startSpace(t), importReleased()]);
+      const storage = memoryStorage();
+      const old = await released.connect({ url: node.url("a"), WebSocket, storage });
+      t.after(() => old.close());
+      const notes = await released.openDocument(old.space("s"), "notes", { text: "" });
+      notes.change((doc) => A.splice(doc, ["text"], 0, 0, "sent"));
+      await released.flushDocument(notes);
+      await node.kill();
+      notes.change((doc) => A.splice(doc, ["text"], 4, 0, " unsent"));
+      const { url } = (await released.openRepo(old.space("s"))).create({ isClosed: true });
+      old.close();
+
+      const tabs = [await openNotes(t, node, { storage }), await openNotes(t, node, { storage })];
+      const editors = tabs.map(({ notes }) => watchEditors(notes));
+      editors[0]("sent unsent");
+      tabs[0].type(" one");
+      await tabs[1].untilText("sent unsent one");
+      tabs[1].type(" two");
+      // Without this marker a killed node starts a new feed. The released node never has it.
+      const marker = join(node.data, "store/spaces-marker");
+      if (lease === "has ended") rmSync(marker, { recursive: true, force: true });
+      const isKept = existsSync(marker);
+      await node.start();
+      await Promise.all(tabs.map(({ notes }) => flushDocument(notes)));
+      assert.equal(await node.text(), "sent unsent one two");
+      await eventually(() => editors.forEach((shows) => shows("sent unsent one two")));
+      assert.equal(A.hasHeads(tabs[0].notes.doc(), A.getHeads(notes.doc())), isKept);
+      const { repo } = await openNotes(t, node);
+      await eventually(async () => (await repo.find(url)).doc().isClosed);
+    },
+  );
+}
+
+test("at an older node, a tab may type on changes that another is rewriting", async (t) => {
+  const node = await startSpace(t);
+  const wires = [await startWire(t, node.port), await startWire(t, node.port)];
+  const storage = memoryStorage();
+  const options = { storage, WebSocket: OlderNode, added: { tags: [] } };
+  const online = await openNotes(t, wires[0], options);
+  wires[1].set("down");
+  const offline = await openNotes(t, wires[1], options);
+  const editors = [online, offline].map(({ notes }) => watchEditors(notes));
+  const { write } = storage;
+  storage.write = async (entries) => {
+    await write(entries);
+    if (!entries.some(([key]) => key.includes("/moves/"))) return;
+    storage.write = write;
+    offline.type("b");
+    offline.notes.change((doc) => doc.tags.push(1));
+  };
+  offline.type("a");
+  await node.untilText("ab");
+  await eventually(() => editors.forEach((shows) => shows("ab")));
+  const { notes } = await openNotes(t, node);
+  await eventually(() => assert.deepEqual(A.toJS(notes.doc()), { text: "ab", tags: [1] }));
+});
