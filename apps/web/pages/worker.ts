@@ -6,7 +6,7 @@ import { dropUserFile, isUserFile, serveUserFile, wouldRun } from "./worker/file
 import { ask } from "./worker/link.js";
 import { CLIENT, serveLoose } from "./worker/loose.js";
 import { pin, versionOf } from "./worker/pins.js";
-import { synchronize } from "./worker/releases.js";
+import { VERSION, synchronize } from "./worker/releases.js";
 import { finish, worker, type FetchEvent, type WorkerEvent } from "./worker/scope.js";
 
 interface PageEvent extends WorkerEvent {
@@ -40,9 +40,17 @@ function route(event: FetchEvent): Promise<Response> | Response | undefined {
 
 let firstStoring: Promise<void> | undefined;
 
+async function storeFirst(event: PageEvent): Promise<void> {
+  const page = await ask("/");
+  // A page with an earlier package doesn't say its version, but has only just loaded.
+  const version = (await versionOf(event.source.id)) ?? page.headers.get(VERSION);
+  if (version) finish(event, pin(event.source.id, version, "open"));
+  await notePage("/", page);
+}
+
 /** Stores what a page has loaded before the worker could see it. */
 async function catchUp(event: PageEvent, addresses: string[]): Promise<void> {
-  await (firstStoring ??= ask("/").then((page) => notePage("/", page))).catch(() => {});
+  await (firstStoring ??= storeFirst(event)).catch(() => {});
   const version = await versionOf(event.source.id);
   const load = async (url: URL) => {
     if (url.origin !== location.origin || url.searchParams.has("id")) return;

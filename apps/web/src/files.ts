@@ -31,9 +31,9 @@ export interface FileInfo {
  * that reaches a node last wins. A page sees its own writes at once.
  */
 export interface Files extends Live<ReadonlyMap<string, FileInfo>> {
-  get(this: void): ReadonlyMap<string, FileInfo>;
   /** Returns the content, with a type that can't run, or `undefined` if there is no such file. */
   get(this: void, name: string): Promise<Blob | undefined>;
+  get(this: void): ReadonlyMap<string, FileInfo>;
   /** Returns the files that the node has, or the stored list if it doesn't answer. */
   entries(): Promise<ReadonlyMap<string, FileInfo>>;
   /** Resolves when the node has the file, or when the browser has stored it to send it later. */

@@ -2,9 +2,11 @@
 
 import { useCallback, useEffect, useMemo, useSyncExternalStore } from "react";
 
-import type { Ledger, Live, Presence } from "./index.js";
+import type { Ledger, Live, Presence, SharedMap } from "./index.js";
 
 /** Returns the current value of a map, of `online` or of any other live value. */
+export function useLive<T>(source: SharedMap<T>): ReadonlyMap<string, T>;
+export function useLive<T>(source: Live<T>): T;
 export function useLive<T>(source: Live<T>): T {
   return useSyncExternalStore(source.subscribe, source.get, source.get);
 }

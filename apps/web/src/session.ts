@@ -4,7 +4,7 @@ import { openConnection, type Connection, type Endpoint } from "./connection.js"
 import { FileStore } from "./files/store.js";
 import { live, when, type Live } from "./live.js";
 import { showNotice } from "./page/notice.js";
-import { reloadInto, storeRelease } from "./page/worker.js";
+import { isStoredPage, reloadInto, storeRelease } from "./page/worker.js";
 import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from "./silence.js";
 import type { Context, NodeError, Session } from "./types.js";
 import { explain, missingIn, notGranted } from "./wants.js";
@@ -29,7 +29,6 @@ export async function openSession(
   const stored = await storage.get<Session>("session");
   // A link that is always slow must not be taken for a silent one.
   let handshake = (await storage.get<number>("handshake")) ?? 0;
-  const leastPatience = isPage ? MIN_PATIENCE_MS : MAX_PATIENCE_MS;
   const [sessions, setSession] = live(stored);
   const [obstacle, setObstacle] = live<NodeError | undefined>(undefined);
   const isGranted = (session = sessions.get()) => session && !missingIn(session, wants).length;
@@ -39,7 +38,7 @@ export async function openSession(
   const routes = openConnection(at, {
     wants,
     closed,
-    patience: () => Math.min(Math.max(handshake, leastPatience), MAX_PATIENCE_MS),
+    patience: () => (isPage ? patienceOf(handshake, sessions.get() === stored) : MAX_PATIENCE_MS),
     connected(session, milliseconds) {
       const before = sessions.get();
       const isStale =
@@ -75,6 +74,12 @@ export async function openSession(
   await saving;
   hasStarted = true;
   return { ...settings, routes, sessions, session: () => sessions.get() as Session };
+}
+
+function patienceOf(handshake: number, isFirstAttempt: boolean): number {
+  // The worker has done most of the waiting for such a page.
+  const least = isFirstAttempt && isStoredPage() ? MIN_PATIENCE_MS / 4 : MIN_PATIENCE_MS;
+  return Math.min(Math.max(handshake, least), MAX_PATIENCE_MS);
 }
 
 function isNewDraft({ version }: Session, before?: Session): boolean {

@@ -94,6 +94,13 @@ export function openSpaces(context: ClientContext, stores: Stores): Spaces {
     if (isUsable()) return space(id);
     throw new NodeError(0, `lost the connection: the space ${id} appears when the node is back`);
   };
+  // Only an open map takes a write into its stored copy when the write leaves the outbox.
+  const unsentIn = (outbox: Outbox) =>
+    [...outbox.writes.values()].filter((write) =>
+      granted(session()).some(({ id }) => id === write.space),
+    );
+  for (const write of unsentIn(stores.writes)) space(write.space).map(write.map);
+  for (const write of unsentIn(stores.uploads)) void space(write.space).files;
   sessions.watch(() => reviewCopies(context, stores.store, space).catch(console.warn));
   return {
     spaces: derive([sessions], () => granted(session()).map((one) => statusOf(session(), one))),

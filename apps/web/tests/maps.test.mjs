@@ -164,6 +164,18 @@ test("with a stored copy, a healthy link gives the node's value and grants", asy
   }
 });
 
+test("a write stays in the stored copy if a page sends it without reading its map", async (t) => {
+  const { node, connect } = await setUp(t);
+  const storage = memoryStorage();
+  const first = await connect({ storage });
+  first.close();
+  await first.space("s").map("m").put("k", 1);
+  await (await connect({ storage })).flush();
+  await node.kill();
+  const read = async () => (await connect({ storage })).space("s").map("m").get("k");
+  await eventually(async () => (await read()) === 1);
+});
+
 test("a call waits for the connection that follows a changed session", async (t) => {
   const { node, connect } = await setUp(t, ["topic:t"]);
   const app = await connect();

@@ -46,9 +46,11 @@ test("the package bundles without Automerge", async (t) => {
   t.diagnostic(`${outputFiles[0].contents.length} bytes`);
 });
 
-test("its types fit viem's", () => {
+test("its types fit viem's, and its own hooks", () => {
   const source = `import { connect } from "aether-mesh";
     import { createPublicClient } from "viem";
+    import { useLive } from "aether-mesh/react";
+    useLive((await connect()).space("s").map<number>("m")).get("k")?.toFixed();
     const { chain, transport } = await (await connect()).chain("evm");
     export const block: bigint = await createPublicClient({ chain, transport }).getBlockNumber();`;
   const flags = "--strict --noEmit --skipLibCheck --module nodenext main.ts".split(" ");

@@ -3,6 +3,7 @@ import { defineConfig } from "vite";
 
 export default defineConfig({
   plugins: [react()],
+  build: { chunkSizeWarningLimit: 1000 },
   resolve: {
     // src/journal.ts loads Automerge's WebAssembly, also for libraries such as editors' bindings.
     alias: [{ find: /^@automerge\/automerge(-repo)?$/, replacement: "$&/slim" }],

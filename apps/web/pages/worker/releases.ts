@@ -59,7 +59,7 @@ export async function findStored({ version }: Listing, file: AppFile, range?: st
   // The file may have come with another version, and is no longer compressed.
   const headers = new Headers(stored.headers);
   headers.set(VERSION, version);
-  headers.set("server-timing", `aether;desc=${version}`);
+  headers.set("server-timing", `aether;desc=${version}, stored`);
   headers.delete("content-encoding");
   headers.set("content-length", `${file.size}`);
   if (range) return withRange(await stored.blob(), headers, range);

@@ -29,7 +29,9 @@ export function fileSender(
     } catch (error) {
       const { status, message } = error as NodeError;
       if (!INVALID.includes(status)) {
-        throw new NodeError(status, `the file "${write.key}" waits in this browser: ${message}`);
+        const isTooOld = status === 404 && !context.session().user;
+        const reason = isTooOld ? "upgrade the node, which takes no files yet" : message;
+        throw new NodeError(status, `the file "${write.key}" waits in this browser: ${reason}`);
       }
       const cause = { ...keyOf(write), content };
       warn(new Error(`the node refused the file "${write.key}": ${message}`, { cause }));

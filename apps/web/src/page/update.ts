@@ -6,6 +6,9 @@ import { coalesce } from "../util.js";
 import { showNotice } from "./notice.js";
 import { greetWorker, loadedVersion, reloadInto, storeRelease } from "./worker.js";
 
+/** What stands for the version of a development server, which has none. */
+const DEVELOPMENT = "development";
+
 /**
  * The version that this page can switch to, or `undefined` while it has the current one. Unless
  * the app watches this, a notice on the page offers the switch.
@@ -18,7 +21,7 @@ export interface Update extends Live<string | undefined> {
 export function watchUpdates({ routes, session, storage, isPage, closed }: ClientContext): Update {
   let own = isPage ? loadedVersion() : undefined;
   let isWatched = false;
-  const latest = () => session().release ?? session().version ?? undefined;
+  const latest = () => session().release ?? session().version ?? DEVELOPMENT;
   const apply = async () => {
     if (!isPage) return;
     // Writes are stored in order, so an empty one waits for the edits before it.
@@ -43,7 +46,8 @@ export function watchUpdates({ routes, session, storage, isPage, closed }: Clien
     const version = latest();
     const isOnline = routes.online.get();
     if (session().release === undefined) return;
-    if (isPage) own = (await greetWorker(own, isOnline ? version : undefined)) ?? own;
+    if (isPage && own !== DEVELOPMENT)
+      own = (await greetWorker(own, isOnline ? version : undefined)) ?? own;
     if (!isOnline) return;
     own ??= version;
     // Once the version is stored, the switch also works offline.

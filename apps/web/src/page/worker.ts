@@ -27,11 +27,16 @@ export async function registerWorker(): Promise<void> {
   }).observe({ type: "resource", buffered: true });
 }
 
-/** Returns the version that this page was served from, if the browser tells. */
-export function loadedVersion(): string | undefined {
+function serverTiming(name: string): PerformanceServerTiming | undefined {
   const [page] = performance.getEntriesByType("navigation") as PerformanceNavigationTiming[];
-  return page?.serverTiming?.find(({ name }) => name === "aether")?.description;
+  return page?.serverTiming?.find((entry) => entry.name === name);
 }
+
+/** Returns the version that this page was served from, if the browser tells. */
+export const loadedVersion = () => serverTiming("aether")?.description;
+
+/** Whether the worker has served this page because the node didn't answer. */
+export const isStoredPage = () => Boolean(serverTiming("stored"));
 
 /** Tells the worker this page's version and the node's. Returns the page's, as the worker has it. */
 export function greetWorker(version?: string, latest?: string): Promise<string | undefined> {

@@ -25,7 +25,7 @@ export function Invite() {
           </label>
           {invite && (
             <label>
-              Send this link to {invite.guest}, and to nobody else
+              Send this link only to {invite.guest}
               <input
                 name="link"
                 type="text"

@@ -17,7 +17,7 @@ export interface Entry {
 
 export const [node] = await Promise.all([
   connect({ wants: { space: SPACE, invites: true } }),
-  initializeWasm(fetch(wasm)),
+  initializeWasm(wasm),
 ]);
 export const space = node.space(SPACE);
 
