@@ -63,16 +63,19 @@ def crates(target: str) -> list[Work]:
 
 def other_works() -> list[Work]:
     """Returns what Cargo doesn't list: the standard library, and the scripts of web pages."""
-    tweetnacl = texts_in(ROOT / "apps/node/chains/src/ledgers/explorer/tweetnacl")
     works = [
         Work("Rust's standard library", "MIT OR Apache-2.0", ["The Rust Project"], None, []),
-        Work("TweetNaCl.js", "Unlicense", [], None, tweetnacl),
     ]
-    # apps/web/build.ts begins the bundle with the licence of each package in it.
-    banner = read(ROOT / "apps/web/built/dashboard.js").partition("*/")[0]
-    for section in banner.split("\n# node_modules/")[1:]:
-        name, _, text = section.partition("\n")
-        works.append(Work(f"{name} (npm)", "see its text", [], None, [text.strip("\n")]))
+    # apps/web/build.ts begins each bundle with the licence of each package in it.
+    packages: dict[str, set[str]] = {}
+    for bundle in (ROOT / "apps/web/built").iterdir():
+        banner = read(bundle).partition("*/")[0]
+        for section in banner.split("\n# node_modules/")[1:]:
+            folder, _, text = section.partition("\n")
+            name = folder.rpartition("node_modules/")[2]
+            packages.setdefault(name, set()).add(text.strip("\n"))
+    for name, texts in sorted(packages.items()):
+        works.append(Work(f"{name} (npm)", "see its text", [], None, sorted(texts)))
     return works
 
 

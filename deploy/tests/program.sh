@@ -30,7 +30,7 @@ for file in man/man1/aether{,-run}.1 bash-completion/completions/aether zsh/site
 done
 
 licences=prefix/share/doc/aether/THIRD-PARTY-LICENSES
-for work in tokio libp2p aws-lc-sys TweetNaCl.js preact; do
+for work in tokio libp2p aws-lc-sys @noble/curves preact; do
     grep -q "^${work}[ :].*\[[0-9]*\]$" "$licences" || fail "no licence text for $work"
 done
 for work in proptest serde_derive cc aether-mesh; do

@@ -15,7 +15,7 @@ const FILES = new Map([
   ["/", ["text/html", "pages/dashboard/index.html"]],
   ["/dashboard/dashboard.js", ["text/javascript", "built/dashboard.js"]],
   ["/dashboard/dashboard.css", ["text/css", "built/dashboard.css"]],
-  ["/dashboard/shared.css", ["text/css", "../node/chains/src/ledgers/explorer/style.css"]],
+  ["/dashboard/shared.css", ["text/css", "built/shared.css"]],
 ]);
 
 /** Answers for the dashboard's files with those in this folder. */

@@ -2,10 +2,11 @@
 // With PICTURES=1, this writes the screenshots of the docs.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { startProxy } from "./dashboard-proxy.mjs";
-import { MARKUP, startTestnet, visit } from "./dashboard-support.mjs";
+import { MARKUP, PHONE, WIDE, startTestnet, visit } from "./dashboard-support.mjs";
 import { background, eventually, launch, startNode } from "./support.mjs";
 
 const NODES = Number(process.env.DASHBOARD_NODES ?? 4);
@@ -96,12 +97,53 @@ async function inflict(tab, node, button, done) {
   await tab.go("mesh");
 }
 
+/** Returns where the menu's links and the faults' buttons are, at both widths. */
+async function controls({ page }) {
+  await page.waitForSelector(".testnet .buttons");
+  const placesOf = (all) =>
+    all.map((one) => {
+      const { x, y } = one.getBoundingClientRect();
+      return `${one.ariaLabel} at ${Math.round(x)}, ${Math.round(y)}`;
+    });
+  const places = [];
+  for (const size of [PHONE, WIDE]) {
+    await page.setViewport(size);
+    await page.evaluate(() => scrollTo(0, 0));
+    places.push(await page.$$eval(`nav a, ${panel("Nodes")} button`, placesOf));
+  }
+  return places;
+}
+
+async function haltedExplorers(browser, url) {
+  const tab = await visit(browser, `${url}explorer`);
+  await tab.shows("#health .bad", "The ledger has halted", "no quorum");
+  await tab.shows(row("Validators"), "node1", "halted");
+  assert.doesNotMatch(await tab.page.$eval(panel("Validators"), (one) => one.innerText), /%/);
+  await tab.isSound("halted ledger");
+  await tab.page.goto(`${url}explorer/evm`);
+  await tab.shows("#health .bad", "The chain has halted");
+  await tab.isSound("halted chain");
+  await tab.page.close();
+}
+
+async function testnetSchemas({ nodes }) {
+  const text = await (await fetch(`${nodes[0].api}/v1/openapi.json`)).text();
+  const document = JSON.parse(text, (key, value) => (key === "description" ? undefined : value));
+  const served = Object.entries(document.components.schemas);
+  assert.deepEqual(
+    JSON.parse(readFileSync(new URL("../pages/shared/testnet.json", import.meta.url))),
+    Object.fromEntries(served.filter(([name]) => name.startsWith("Testnet"))),
+  );
+}
+
 test("on a testnet, below a proxy's path", async (t) => {
   const [browser, testnet] = await Promise.all([launch(t), startTestnet(t, NODES)]);
   const proxy = await startProxy(testnet.nodes[0].api);
   t.after(proxy.close);
   const tab = await visit(browser, proxy.url);
   await tab.shows(".verdict.good", "All is well", `${NODES} nodes answered`);
+  const places = await controls(tab);
+  await t.test("the types of a testnet's routes are current", () => testnetSchemas(testnet));
 
   // These take a while to be noticed.
   await testnet.on(1, "queue", "push", "mail", MARKUP);
@@ -128,7 +170,11 @@ test("on a testnet, below a proxy's path", async (t) => {
     await tab.shows(row("Nodes"), `node${NODES}`, "suspect");
     t.diagnostic(`suspect after ${Math.round(performance.now() - start)} ms, of ${NODES} nodes`);
     await tab.isSound("problems");
-    await tab.picture("dashboard", 1500);
+    // In a large testnet, the last node need not be a validator.
+    const effect = NODES === 4 ? "ledger dev" : "";
+    await tab.shows(PROBLEM, `node${NODES}`, /answering|down/, "aether testnet heal", effect);
+    assert.deepEqual(await controls(tab), places);
+    await tab.picture("dashboard", 880);
   });
   await t.test("a node delayed, paused and restarted by clicks", async () => {
     await inflict(tab, "node2", "Delay node2", "node2 is delayed.");
@@ -145,12 +191,21 @@ test("on a testnet, below a proxy's path", async (t) => {
   });
   await t.test("a lost majority", async () => {
     await tab.click("Cut node1");
-    await tab.shows(`${PROBLEM}.bad:has(.advice)`, "no leader", "aether kv backup");
+    await eventually(async () => {
+      await tab.page.$$eval(`${PROBLEM} details`, (all) => all.forEach((one) => (one.open = true)));
+      const texts = await tab.page.$$eval(`${PROBLEM}.bad:has(.advice)`, (all) =>
+        all.map((one) => one.innerText),
+      );
+      return texts.some((text) => text.includes("no leader") && text.includes("aether kv backup"));
+    });
+    assert.deepEqual(await controls(tab), places);
     await tab.go("queues");
     await tab.shows(".verdict", "stale");
     await tab.shows(row("Queues"), "mail");
   });
+  await t.test("the explorers show the halt", () => haltedExplorers(browser, proxy.url));
   await t.test("healing by a click", async () => {
+    await tab.page.bringToFront();
     await tab.go("mesh");
     await tab.click("Heal all");
     await tab.shows(".tile", new RegExp(`^${NODES}\\s+live`));

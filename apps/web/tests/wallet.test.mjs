@@ -6,6 +6,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
+import readQrCode from "jsqr";
+
 import { fromHex } from "../dist/ledger/bytes.js";
 import { writePayment } from "../dist/ledger/calls.js";
 import { writeUnsigned } from "../dist/ledger/transaction.js";
@@ -181,7 +183,87 @@ async function guardsKeyFiles({ node, browser }) {
   assert.equal(await sign("dev"), 429);
 }
 
+/** Opens the wallet directly, and one of its accounts. */
+async function openAccount(wallet, node, name) {
+  await wallet.goto(node.url("wallet"));
+  await wallet.locator(`button[value=${name}]`).click();
+}
+
+async function review(wallet, fields) {
+  for (const [name, text] of Object.entries(fields)) await fill(wallet, name, text);
+  await press(wallet, "Review");
+}
+
+async function sends({ node, browser }) {
+  const issue = JSON.stringify({ issue: { token: "TEA", amount: 9 } });
+  await node.aether("ledger", "call", "dev", issue, "--from", "alice");
+  const wallet = await browser.newPage();
+  await openAccount(wallet, node, "alice");
+  await untilShown(wallet, "+9 TEA");
+  await press(wallet, "Send");
+  for (const [to, amount, error] of [
+    ["bob", "1.5", "invalid amount"],
+    [node.bob.address.slice(0, -1), "5", "invalid address"],
+    ["bob", "2000000", "insufficient funds"],
+  ]) {
+    await review(wallet, { to, amount });
+    await untilShown(wallet, `Nothing was paid: ${error}`);
+  }
+  await review(wallet, { amount: "5" });
+  await untilShown(wallet, "Pay 5 coins");
+  await press(wallet, "Decline");
+  await review(wallet, { memo: "Tea" });
+  await untilShown(wallet, node.bob.address);
+  await approve(wallet, "dev");
+  await untilShown(wallet, "Final in block");
+  await press(wallet, "Done");
+  for (const text of ["999,995 coins", "To bob", "−5 coins"]) await untilShown(wallet, text);
+
+  // A payment that didn't reach the node is still listed after a reload, and is made once.
+  let isCut = true;
+  await wallet.setRequestInterception(true);
+  wallet.on("request", (request) =>
+    isCut && request.url().includes("/transactions?") ? request.abort() : request.continue(),
+  );
+  await press(wallet, "Send");
+  await (await wallet.waitForSelector("select")).select("TEA");
+  await review(wallet, { to: node.bob.address, amount: "2" });
+  await approve(wallet, "dev");
+  await untilShown(wallet, "Waiting for the ledger");
+  await openAccount(wallet, node, "alice");
+  await untilShown(wallet, "Waiting for the ledger");
+  isCut = false;
+  for (const text of ["−2 TEA", "7 TEA"]) await untilShown(wallet, text);
+}
+
+async function receives({ node, browser }) {
+  const wallet = await browser.newPage();
+  await openAccount(wallet, node, "bob");
+  await untilShown(wallet, "no payments");
+  await node.aether("ledger", "send", "dev", "bob", "3", "--from", "alice");
+  for (const text of ["From alice", "+3 coins", "1,000,003"]) await untilShown(wallet, text);
+
+  await press(wallet, "Receive");
+  const pixels = await wallet.$eval(".qr path", (path) => {
+    const canvas = new OffscreenCanvas(150, 150).getContext("2d");
+    canvas.fillStyle = "white";
+    canvas.fillRect(0, 0, 150, 150);
+    canvas.fillStyle = getComputedStyle(path).fill;
+    canvas.scale(3, 3);
+    canvas.fill(new Path2D(path.getAttribute("d")));
+    return [...canvas.getImageData(0, 0, 150, 150).data];
+  });
+  assert.equal(readQrCode(Uint8ClampedArray.from(pixels), 150, 150).data, node.bob.address);
+  const permissions = ["clipboard-read", "clipboard-sanitized-write"];
+  await browser.defaultBrowserContext().overridePermissions(node.url("wallet"), permissions);
+  await wallet.locator(".command button").click();
+  await untilShown(wallet, "Copied");
+  assert.equal(await wallet.evaluate(() => navigator.clipboard.readText()), node.bob.address);
+}
+
 const CHECKS = {
+  "it sends through the signing sheet, and resumes after a reload": sends,
+  "it shows an address to scan or copy, and what arrives": receives,
   "the owner pays with a key file, or declines": ownerPays,
   "a visitor makes a key, loses it, restores it and pays": visitorPays,
   "it shows what the bytes say, and refuses what it can't read": showsWhatItSigns,

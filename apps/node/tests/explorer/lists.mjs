@@ -27,6 +27,8 @@ export async function checkLists(browser, aether) {
     await reads("tr", "holds 70 coins for bob");
     pay("5");
     await reads("tr.fresh", "pays 5 coins to bob");
+    const first = await page.locator("tbody tr").first().boundingBox();
+    assert(first.y < 400, "on a phone, transactions begin in the upper half of the screen");
     const isCut = (list) => list.some((table) => table.scrollWidth > table.clientWidth);
     assert.equal(await page.locator(".scroll").evaluateAll(isCut), false);
 

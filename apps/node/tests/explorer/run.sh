@@ -15,12 +15,7 @@ built=$("$here/../../../../testnet/built.sh" -p aether-node)
 cd "$here"
 npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null
 
-# ESLint checks only files below the folder that it runs in.
-pages=chains/src/ledgers/explorer
-(cd ../.. && tests/explorer/node_modules/.bin/eslint --config tests/explorer/eslint.config.mjs \
-    $pages/calls.js $pages/details.js $pages/lists.js $pages/names.js $pages/overview.js \
-    $pages/frame.js chains/src/evm/explorer/chain.js \
-    tests/explorer/lists.mjs)
+node_modules/.bin/eslint lists.mjs
 
 # `aether` would read this variable as a setting.
 unset AETHER_BUILT

@@ -3,12 +3,16 @@
 import "uplot/dist/uPlot.min.css";
 import "./style.css";
 import "./mesh/style.css";
+import "./mesh/home.css";
 import "./features/people/style.css";
 
 import { render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { setToken } from "./api.js";
+import { clock } from "../shared/format.js";
+import { AskForToken, Brand, readHash } from "../shared/frame.js";
+import type { Overview } from "../shared/openapi.js";
+import { type Source, refresh, useSource } from "../shared/source.js";
 import { Apps } from "./features/apps.js";
 import { Charts, OwnCharts } from "./features/charts.js";
 import { Groups } from "./features/groups.js";
@@ -21,12 +25,10 @@ import { OneSpace, Spaces } from "./features/spaces.js";
 import { Stores } from "./features/stores.js";
 import { Tasks } from "./features/tasks.js";
 import { OneTopic, Topics } from "./features/topics.js";
-import { clock } from "./format.js";
-import { Mesh, type Overview } from "./mesh/context.js";
+import { countCauses } from "./mesh/causes.js";
+import { Mesh } from "./mesh/context.js";
 import { Home } from "./mesh/home.js";
 import { OneNode } from "./mesh/node.js";
-import { Form } from "./parts/actions.js";
-import { type Source, refresh, useSource } from "./source.js";
 
 const MENU = [
   "Mesh",
@@ -77,13 +79,7 @@ function page([section, name, ...rest]: string[]) {
   }
 }
 
-function readAddress() {
-  try {
-    return (location.hash.replace(/^#\/?/, "") || "mesh").split("/").map(decodeURIComponent);
-  } catch {
-    return [];
-  }
-}
+const readAddress = () => readHash("mesh");
 
 function App() {
   const [address, setAddress] = useState(readAddress);
@@ -98,7 +94,7 @@ function App() {
     });
   }, []);
   const section = address[0] === "nodes" ? "mesh" : address[0];
-  const problems = mesh.value?.problems?.filter(({ severity }) => severity !== "notice").length;
+  const problems = countCauses(mesh.value);
   useEffect(() => {
     const title = MENU.find((item) => item.toLowerCase() === section);
     const parts = [title, mesh.value?.name, "Aether"].filter(Boolean);
@@ -115,7 +111,7 @@ function App() {
       </p>
       <main ref={main} tabIndex={-1}>
         {mesh.status === 401 ? (
-          <AskForToken detail={mesh.error} />
+          <AskForToken detail={mesh.error} retry={refresh} />
         ) : (
           <div key={key}>
             {page(address)}
@@ -135,13 +131,7 @@ function noticeOf({ error, status, value, time }: Source<Overview>) {
 
 const Header = (props: { section?: string; problems?: number; name?: string }) => (
   <header>
-    <a class="brand" href="#/">
-      <svg viewBox="0 0 32 32" aria-hidden="true">
-        <path d="M16 3 29 27H3z" />
-        <circle cx="16" cy="19" r="3" />
-      </svg>
-      Aether
-    </a>
+    <Brand />
     <nav id="where" aria-label="Pages">
       {MENU.map((item) => (
         <a
@@ -162,29 +152,5 @@ const Header = (props: { section?: string; problems?: number; name?: string }) =
     {props.name && <span class="aside">on {props.name}</span>}
   </header>
 );
-
-function AskForToken({ detail }: { detail?: string }) {
-  const submit = ({ token = "" }) => {
-    setToken(token.trim());
-    refresh();
-  };
-  return (
-    <>
-      <h1>API token required</h1>
-      <p class="soft whole">{detail}</p>
-      <Form submit={submit}>
-        <input
-          name="token"
-          type="password"
-          aria-label="Token"
-          placeholder="Token"
-          pattern="[ -~]+"
-          required
-        />
-        <button class="small">Open</button>
-      </Form>
-    </>
-  );
-}
 
 render(<App />, document.body);

@@ -1,6 +1,7 @@
 // Says in words what a call does.
 
 import type { Call } from "../../src/ledger/calls.js";
+import { coins } from "../shared/format.js";
 
 export type Fact = [label: string, value: string | { address: string; gets?: string }];
 export type Words = [headline: string, ...facts: Fact[]];
@@ -15,8 +16,7 @@ function symbol(token: string): string {
 }
 
 export function sum(amount: bigint, token: string | null = null): string {
-  const coins = amount === 1n ? "coin" : "coins";
-  return `${amount.toLocaleString("en")} ${token === null ? coins : symbol(token)}`;
+  return coins(amount, token === null ? null : symbol(token));
 }
 
 export function date(time: bigint): string {

@@ -1,5 +1,5 @@
 //! The ledger explorer's web pages. They are static and load all data from the API, which enforces
-//! access, so the pages themselves require no role.
+//! access, so the pages themselves require no role. Their source is in `apps/web/pages/explorer`.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -15,7 +15,7 @@ pub const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 pub const CSS: &str = "text/css; charset=utf-8";
 
 /// The style sheet that the node's pages share.
-pub const STYLE: &str = include_str!("explorer/style.css");
+pub const STYLE: &str = include_str!("../../../../web/built/shared.css");
 
 /// A static file of the explorer.
 struct Asset {
@@ -30,20 +30,11 @@ impl Asset {
     }
 }
 
-const ASSETS: [Asset; 13] = [
-    Asset::new("", HTML, include_str!("explorer/index.html")),
+const ASSETS: [Asset; 4] = [
+    Asset::new("", HTML, include_str!("../../../../web/pages/explorer/ledger/index.html")),
     Asset::new("style.css", CSS, STYLE),
-    Asset::new("app.js", JAVASCRIPT, include_str!("explorer/app.js")),
-    Asset::new("frame.js", JAVASCRIPT, include_str!("explorer/frame.js")),
-    Asset::new("overview.js", JAVASCRIPT, include_str!("explorer/overview.js")),
-    Asset::new("details.js", JAVASCRIPT, include_str!("explorer/details.js")),
-    Asset::new("lists.js", JAVASCRIPT, include_str!("explorer/lists.js")),
-    Asset::new("names.js", JAVASCRIPT, include_str!("explorer/names.js")),
-    Asset::new("calls.js", JAVASCRIPT, include_str!("explorer/calls.js")),
-    Asset::new("ask.js", JAVASCRIPT, include_str!("explorer/ask.js")),
-    Asset::new("parts.js", JAVASCRIPT, include_str!("explorer/parts.js")),
-    Asset::new("light.js", JAVASCRIPT, include_str!("../../../../web/built/explorer.js")),
-    Asset::new("nacl-fast.js", JAVASCRIPT, include_str!("explorer/tweetnacl/nacl-fast.js")),
+    Asset::new("app.js", JAVASCRIPT, include_str!("../../../../web/built/explorer.js")),
+    Asset::new("light.js", JAVASCRIPT, include_str!("../../../../web/built/light.js")),
 ];
 
 /// Content security policy: no cross-origin loads or requests, whatever a page displays.

@@ -1,29 +1,15 @@
 // The web apps that this node serves.
 
-import { type Maybe, NONE, count } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import { NONE, count } from "../../shared/format.js";
+import { Mark } from "../../shared/marks.js";
+import type { App, AppGrant, AppRequest } from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink } from "../mesh/context.js";
-import { Empty } from "../parts/actions.js";
-import { Mark } from "../parts/marks.js";
-import { Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
-import { useSource } from "../source.js";
 
-interface Access {
-  kind: string;
-  name: string;
-  write: boolean;
-}
-
-interface App {
-  name: string;
-  url: string;
-  publisher: Maybe<string>;
-  grants: Access[];
-  requests: Access[];
-  guests: string[];
-}
-
-const listOf = (list: Access[], tone: "plain" | "warn") =>
+const listOf = (list: (AppGrant | AppRequest)[], tone: "plain" | "warn") =>
   list.length === 0 ? (
     NONE
   ) : (

@@ -1,19 +1,19 @@
 // What the pages of queues and jobs share: both show this node's copy of the broker's state.
 
-import type { Maybe } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import type { Maybe } from "../../shared/format.js";
+import { Mark } from "../../shared/marks.js";
+import type { ReplicaHealth } from "../../shared/openapi.js";
+import { Answer } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
 import { Prose } from "../mesh/problems.js";
-import { Empty } from "../parts/actions.js";
-import { Mark } from "../parts/marks.js";
-import { Answer } from "../parts/panel.js";
-import { useSource } from "../source.js";
-import type { Replication } from "./stores.js";
 
 /** Reads a list from the node's own copy, which answers also without a majority. */
 export const useBroker = <T,>(list: string) => useSource<T[]>(`${list}?stale=true`);
 
 /** Says when that copy can't be up to date. */
 export const BrokerNotice = () => (
-  <Answer source={useSource<Replication[]>("replication/health?kind=broker")}>
+  <Answer source={useSource<ReplicaHealth[]>("replication/health?kind=broker")}>
     {([broker]) =>
       broker &&
       !["healthy", "degraded"].includes(broker.state) && (

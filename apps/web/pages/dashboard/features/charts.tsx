@@ -1,17 +1,13 @@
 // Charts of the last hour, from a node's own memory.
 
-import { route } from "../api.js";
-import { type Maybe, NONE, bytes, compact, percent, seconds } from "../format.js";
+import { route } from "../../shared/api.js";
+import { type Maybe, NONE, bytes, compact, percent, seconds } from "../../shared/format.js";
+import type { MetricsHistory } from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
+import { Chart } from "../chart.js";
 import { nameOf, useMesh } from "../mesh/context.js";
 import { MeshPanel, useGather, withText } from "../mesh/gather.js";
-import { Chart } from "../parts/chart.js";
-import { Panel } from "../parts/panel.js";
-import { useSource } from "../source.js";
-
-interface History {
-  times: number[];
-  series: { name: string; title: string; unit: string; page: string; values: (number | null)[] }[];
-}
 
 const PATH = "metrics/history";
 /** Nodes take a sample this often. */
@@ -29,7 +25,13 @@ const UNITS = new Map([
   ["ratio", percent],
 ]);
 
-function Grid({ history: { times, series }, page }: { history: History; page?: string }) {
+function Grid({
+  history: { times, series },
+  page,
+}: {
+  history: Pick<MetricsHistory, "times" | "series">;
+  page?: string;
+}) {
   if (times.length < 2)
     return <p class="note">The node has just started. Its charts begin in a moment.</p>;
   return (
@@ -52,14 +54,14 @@ function Grid({ history: { times, series }, page }: { history: History; page?: s
 
 /** This node's charts: all, or those that belong on a feature's page. */
 export const OwnCharts = ({ page }: { page?: string }) => (
-  <Panel title="The last hour on this node" source={useSource<History>(PATH, SAMPLED)}>
+  <Panel title="The last hour on this node" source={useSource<MetricsHistory>(PATH, SAMPLED)}>
     {(history) => <Grid history={history} page={page} />}
   </Panel>
 );
 
 function OthersCharts({ peer, name }: { peer: string; name: string }) {
-  const source = useGather<History>(PATH, peer);
-  const rows = ({ times, series }: History) => [
+  const source = useGather<MetricsHistory>(PATH, peer);
+  const rows = ({ times, series }: MetricsHistory) => [
     {
       times: times.map(Number),
       series: withText(series, "name", "unit").map((one) => ({ ...one, values: [...one.values] })),

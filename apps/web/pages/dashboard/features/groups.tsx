@@ -1,43 +1,27 @@
 // Groups, ledgers and chains: who leads, and how far each node has come.
 
-import { route } from "../api.js";
-import { type Maybe, NONE, count, grouped } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import { route } from "../../shared/api.js";
+import { NONE, count, grouped } from "../../shared/format.js";
+import { State } from "../../shared/marks.js";
+import type { Group, GroupList, GroupStatus, ReplicaHealth } from "../../shared/openapi.js";
+import { useSource } from "../../shared/source.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { MeshPanel, useGather, withText } from "../mesh/gather.js";
-import { Empty } from "../parts/actions.js";
-import { State } from "../parts/marks.js";
-import { Table } from "../parts/table.js";
-import { useSource } from "../source.js";
-import { type Replication, Summary } from "./stores.js";
+import { Summary } from "./stores.js";
 
-interface Group {
-  id: string;
-  name: string;
-  is_ledger?: boolean;
-  validators: number;
-}
-
-interface Agreed {
-  height: number;
-  view: number;
-  epoch: number;
-  leader: string;
-  is_validator: boolean;
-  waiting: number;
-  liars: { peer: string }[];
-}
+const EXPLORERS: Record<string, string> = { ledger: "explorer", chain: "explorer/evm" };
 
 export function Groups({ chosen }: { chosen?: string }) {
-  const source = useGather<{ groups: Group[] }>("groups");
-  const own = useSource<{ groups: Group[] }>("groups").value?.groups;
-  const states = useSource<Replication[]>("replication/health").value;
+  const source = useGather<GroupList>("groups");
+  const own = useSource<GroupList>("groups").value?.groups;
+  const states = useSource<ReplicaHealth[]>("replication/health").value;
   const stateOf = ({ id }: Group) => states?.find((one) => one.id === id);
   const kindOf = (group: Group) => {
     const kind = group.is_ledger ? "ledger" : (stateOf(group)?.kind ?? "group");
-    const explorer = {
-      ledger: route`explorer#/${group.id}`,
-      chain: route`explorer/evm#/${group.id}`,
-    }[kind];
+    const page = EXPLORERS[kind];
+    const explorer = page && page + route`#/${group.id}`;
     return explorer && stateOf(group) ? (
       <>
         {kind} · <a href={explorer}>explore</a>
@@ -83,8 +67,8 @@ export function Groups({ chosen }: { chosen?: string }) {
 }
 
 function Members({ id, name }: { id: string; name: string }) {
-  const source = useGather<{ agreed: Maybe<Agreed> }>(route`groups/${id}`);
-  const healths = useGather<Replication>(route`groups/${id}/health`).value;
+  const source = useGather<GroupStatus>(route`groups/${id}`);
+  const healths = useGather<ReplicaHealth>(route`groups/${id}/health`).value;
   const conditionOf = ({ from }: { from: string }) => {
     const health = healths?.find((one) => one.peer === from && !one.stale)?.body;
     if (typeof health?.condition !== "string") return NONE;
@@ -92,7 +76,7 @@ function Members({ id, name }: { id: string; name: string }) {
     const state = health.condition === "working" ? "healthy" : health.state;
     return <State of={state} cause={health.condition} />;
   };
-  const rows = ({ agreed }: { agreed: Maybe<Agreed> }) =>
+  const rows = ({ agreed }: GroupStatus) =>
     agreed ? withText([{ ...agreed, liars: withText(agreed.liars, "peer") }], "leader") : [];
   return (
     <MeshPanel

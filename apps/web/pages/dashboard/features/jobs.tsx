@@ -1,46 +1,15 @@
 // Jobs by phase, and pipelines by part.
 
-import { post, route } from "../api.js";
-import { type Maybe, ago, bytes, clock, count, millis, quoted } from "../format.js";
+import { Command, Empty, useAction } from "../../shared/actions.js";
+import { post, route } from "../../shared/api.js";
+import { ago, bytes, clock, count, millis, quoted } from "../../shared/format.js";
+import { Bar, Facts, State, Title } from "../../shared/marks.js";
+import type { Job, Pipeline } from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink } from "../mesh/context.js";
-import { Command, Empty, useAction } from "../parts/actions.js";
-import { Bar, Facts, State, Title } from "../parts/marks.js";
-import { Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
-import { useSource } from "../source.js";
 import { BrokerNotice, NoBroker, Stall, useBroker } from "./broker.js";
-
-interface LogEntry {
-  time: number;
-  node: Maybe<string>;
-  task: Maybe<string>;
-  details: { message: string; stderr: Maybe<string> };
-}
-
-interface Job {
-  id: string;
-  name: string;
-  state: string;
-  submitted: number;
-  ended: Maybe<number>;
-  coordinator: Maybe<string>;
-  stall: Maybe<string>;
-  phases: { phase: string; total: number; done: number; running: number }[];
-  counters: Record<string, number>;
-  log: LogEntry[];
-  failure: Maybe<LogEntry>;
-  result: Maybe<{ bytes: number }>;
-}
-
-interface Pipeline {
-  name: string;
-  from: string;
-  to: string;
-  steps: string[];
-  lag: number;
-  counts: { read: number; rejected: number; results: number };
-  parts: { state: string; reason: Maybe<string>; node: Maybe<string> }[];
-}
 
 const took = (job: Job) => millis((job.ended ?? Date.now()) - job.submitted);
 

@@ -1,38 +1,19 @@
 // The path of one message: a tree made of what each node says about where it got the message.
 
-import { route } from "../api.js";
-import { type Maybe, NONE, millis, quoted } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import { route } from "../../shared/api.js";
+import { NONE, millis, quoted } from "../../shared/format.js";
+import { Bar, Mark } from "../../shared/marks.js";
+import type { TopicArrival, TopicArrivals, TopicEventMessage } from "../../shared/openapi.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { type From, MeshPanel, useGather } from "../mesh/gather.js";
-import { Empty } from "../parts/actions.js";
-import { Bar, Mark } from "../parts/marks.js";
-import { Table } from "../parts/table.js";
 
-export interface MessageId {
-  author: string;
-  life: number;
-  number: number;
-}
-
-interface Arrival {
-  author: string;
-  life: number;
-  first: number;
-  last: number;
-  signed_ms: number;
-  arrived_ms: number;
-  via: string;
-  from: Maybe<string>;
-}
-
-interface Arrivals {
-  is_joined: boolean;
-  envelopes: Arrival[];
-}
+export type MessageId = Pick<TopicEventMessage, "author" | "number"> & { life?: number };
 
 interface Hop {
   peer: string;
-  arrival: Arrival;
+  arrival: TopicArrival;
   /** Unknown if a node on the way hasn't answered. */
   depth?: number;
 }
@@ -40,12 +21,12 @@ interface Hop {
 const ENVELOPES = 64;
 
 /** Lists the nodes so that each follows the one that it got the message from. */
-function walk(reports: From<{ arrival?: Arrival }>[]) {
+function walk(reports: From<{ arrival?: TopicArrival }>[]) {
   const left = new Map(
     reports.flatMap(({ from, arrival }) => (arrival ? [[from, arrival] as const] : [])),
   );
   const hops: Hop[] = [];
-  const visit = (peer: string, arrival: Arrival, depth?: number) => {
+  const visit = (peer: string, arrival: TopicArrival, depth?: number) => {
     left.delete(peer);
     hops.push({ peer, arrival, depth });
     for (const [next, its] of left) {
@@ -79,13 +60,13 @@ const sourceOf = ({ arrival: { from, via } }: Hop) =>
 
 export function Path({ topic, message }: { topic: string; message?: MessageId }) {
   // Asking is what makes the nodes record, so it starts before there is a message.
-  const source = useGather<Arrivals>(route`topics/${topic}/arrivals?limit=${ENVELOPES}`);
-  const holds = ({ author, life, first, last }: Arrival) =>
+  const source = useGather<TopicArrivals>(route`topics/${topic}/arrivals?limit=${ENVELOPES}`);
+  const holds = ({ author, life, first, last }: TopicArrival) =>
     author === message?.author &&
     life === message.life &&
     first <= message.number &&
     message.number <= last;
-  const rows = ({ is_joined, envelopes }: Arrivals) => {
+  const rows = ({ is_joined, envelopes }: TopicArrivals) => {
     const arrival = envelopes.find(holds);
     return is_joined || arrival ? [{ arrival }] : [];
   };

@@ -2,13 +2,13 @@
 
 import { useState } from "preact/hooks";
 
-import { useSource } from "../source.js";
+import type { Person } from "../../shared/openapi.js";
+import { useSource } from "../../shared/source.js";
 import { Kept } from "./people/kept.js";
 import { Join, Link } from "./people/linking.js";
 import { OwnPerson } from "./people/person.js";
 import { Report, type Reported } from "./people/report.js";
 import { Create, Recover } from "./people/starting.js";
-import type { Person } from "./people/types.js";
 import { NewWords, useNewWords } from "./people/words.js";
 
 export function People() {

@@ -1,47 +1,13 @@
 // The broker: its queues, workers, streams and schedules.
 
-import { route } from "../api.js";
-import { type Maybe, NONE, ago, bytes, count, seconds } from "../format.js";
-import { Empty } from "../parts/actions.js";
-import { State } from "../parts/marks.js";
-import { Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
+import { Empty } from "../../shared/actions.js";
+import { route } from "../../shared/api.js";
+import { NONE, ago, bytes, count, seconds } from "../../shared/format.js";
+import { State } from "../../shared/marks.js";
+import type { MessageStream, Queue, Schedule, Worker } from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { Table } from "../../shared/table.js";
 import { BrokerNotice, NoBroker, Stall, useBroker } from "./broker.js";
-
-export interface Queue {
-  name: string;
-  ready: number;
-  waiting: number;
-  delayed: number;
-  leased: number;
-  dead: number;
-  completed: number;
-  oldest_seconds: Maybe<number>;
-  stall: Maybe<string>;
-}
-
-interface Worker {
-  name: string;
-  queues: string[];
-  seen: number;
-  signal: string;
-}
-
-interface Stream {
-  name: string;
-  subjects: string[];
-  messages: number;
-  bytes: number;
-  consumers: { name: string; pending: number; stall: Maybe<string> }[];
-}
-
-interface Schedule {
-  name: string;
-  cron: string;
-  zone: string;
-  queue: string;
-  next: Maybe<number>;
-}
 
 const QueueLink = ({ name }: { name: string }) => <a href={route`#/queues/${name}`}>{name}</a>;
 
@@ -118,7 +84,7 @@ const Schedules = () => (
   </Panel>
 );
 
-const consumersOf = ({ consumers }: Stream) =>
+const consumersOf = ({ consumers }: MessageStream) =>
   consumers.length === 0
     ? NONE
     : consumers.map(({ name, pending, stall }) => (
@@ -128,7 +94,7 @@ const consumersOf = ({ consumers }: Stream) =>
       ));
 
 const Streams = () => (
-  <Panel title="Streams" source={useBroker<Stream>("streams")}>
+  <Panel title="Streams" source={useBroker<MessageStream>("streams")}>
     {(rows) => (
       <Table
         rows={rows}

@@ -2,36 +2,17 @@
 
 import { useState } from "preact/hooks";
 
-import { type Maybe, NONE, count, grouped, millis, sum } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import { NONE, count, grouped, millis, sum } from "../../shared/format.js";
+import { Mark, State } from "../../shared/marks.js";
+import type { CalledService, Instance, ServiceList } from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink, NodeList, nameOf, useMesh } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
-import { Empty } from "../parts/actions.js";
-import { Mark, State } from "../parts/marks.js";
-import { Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
-import { useSource } from "../source.js";
 
-interface Instance {
-  service: string;
-  peer: string;
-  version: string;
-  endpoints: string[];
-  health: string;
-  in_flight: number;
-  capacity: number;
-}
-
-interface Called {
-  service: string;
-  instances: {
-    peer: string;
-    in_flight: number;
-    latency_ms: Maybe<number>;
-    is_breaker_open: boolean;
-  }[];
-}
-
-type Call = From<Called["instances"][number] & { service: string }>;
+type Call = From<CalledService["instances"][number] & { service: string }>;
 
 /** The services by which the node's own features talk to each other. */
 const isBuiltIn = (service: string) => /^aether[.-]|^cdn\.[0-9a-f]{32}$/.test(service);
@@ -49,7 +30,7 @@ export function Services() {
       Also show those of the nodes' own features
     </label>
   );
-  const callsOf = (body: Called[]) =>
+  const callsOf = (body: CalledService[]) =>
     body.flatMap(({ service, instances }) =>
       withText(
         instances.map((one) => ({ ...one, service })),
@@ -60,17 +41,13 @@ export function Services() {
   return (
     <>
       <h1>Services</h1>
-      <Panel
-        title="Instances"
-        about={about}
-        source={useSource<{ instances: Instance[] }>("services")}
-      >
+      <Panel title="Instances" about={about} source={useSource<ServiceList>("services")}>
         {({ instances }) => <Instances instances={instances.filter(isShown)} />}
       </Panel>
       <MeshPanel
         title="Latency and breakers"
         about="Each caller measures each instance, and opens its breaker after repeated failures."
-        source={useGather<Called[]>("services/calls")}
+        source={useGather<CalledService[]>("services/calls")}
         rows={callsOf}
       >
         {(calls) => <Calls calls={calls.filter((call) => isShown(call) || call.is_breaker_open)} />}

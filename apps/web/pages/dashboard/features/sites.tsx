@@ -1,41 +1,30 @@
 // Sites: each edge's hit ratio, and which edges have applied each purge.
 
-import { NONE, ago, bytes, count, grouped, percent, plural, shortId, sum } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import {
+  NONE,
+  ago,
+  bytes,
+  count,
+  grouped,
+  percent,
+  plural,
+  shortId,
+  sum,
+} from "../../shared/format.js";
+import { Bar, Mark, State, Tile } from "../../shared/marks.js";
+import type { SiteSummary } from "../../shared/openapi.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
-import { Empty } from "../parts/actions.js";
-import { Bar, Mark, State, Tile } from "../parts/marks.js";
-import { Table } from "../parts/table.js";
 
-interface Figures {
-  hits: number;
-  misses: number;
-  bytes_sent: number;
-  origin_requests: number;
-  statuses: Record<string, number>;
-}
-
-interface Purge {
-  id: string;
-  at_ms: number;
-}
-
-interface Site {
-  id: string;
-  hosts: string[];
-  in_maintenance: boolean;
-  figures: Figures;
-  roster: { peer: string; state: string }[];
-  purges: Purge[];
-}
-
-type Edge = From<Site>;
+type Edge = From<SiteSummary>;
 
 /** An edge lists only this many purges, the newest. */
 const LISTED_PURGES = 20;
 
 export function Sites() {
-  const rows = (sites: Site[]) =>
+  const rows = (sites: SiteSummary[]) =>
     withText(sites, "id").map((site) => ({
       ...site,
       hosts: [...site.hosts],
@@ -46,7 +35,11 @@ export function Sites() {
   return (
     <>
       <h1>Sites</h1>
-      <MeshPanel title="Sites of all edges" source={useGather<Site[]>("cdn/sites")} rows={rows}>
+      <MeshPanel
+        title="Sites of all edges"
+        source={useGather<SiteSummary[]>("cdn/sites")}
+        rows={rows}
+      >
         {(edges) =>
           edges.length === 0 ? (
             <Empty type="aether cdn run --origin http://localhost:3000">

@@ -1,49 +1,29 @@
 // Spaces: whether their replicas agree, and if not, what each one lacks and why.
 
-import { route } from "../api.js";
-import { type Maybe, NONE, count, grouped, plural, shortId, sum } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import { route } from "../../shared/api.js";
+import { NONE, count, grouped, plural, shortId, sum } from "../../shared/format.js";
+import { Mark, Title } from "../../shared/marks.js";
+import type {
+  Space,
+  SpaceList,
+  SpacePeople,
+  SpaceStanding,
+  SpaceSync,
+  SpaceTip,
+} from "../../shared/openapi.js";
+import { useSource } from "../../shared/source.js";
+import { Table } from "../../shared/table.js";
 import { NodeList } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
-import { Empty } from "../parts/actions.js";
-import { Mark, Title } from "../parts/marks.js";
-import { Table } from "../parts/table.js";
-import { useSource } from "../source.js";
 import { Access, AccessOf } from "./spaces/access.js";
 import { CreateSpace, JoinSpace } from "./spaces/adding.js";
 import { Contents, KeptContents } from "./spaces/contents.js";
 import { Invites } from "./spaces/invites.js";
 import { Members } from "./spaces/members.js";
-import { Author, Participants, type SpacePeople, isAdmin } from "./spaces/participants.js";
+import { Author, Participants, isAdmin } from "./spaces/participants.js";
 
-interface Space {
-  id: string;
-  name: string;
-  status: { entries: number; digest: string; role?: string; warnings?: string[] };
-}
-
-interface Tip {
-  author: string;
-  incarnation: string;
-  number: number;
-  is_forked: boolean;
-}
-
-interface Sync {
-  role: Maybe<string>;
-  has_failed: boolean;
-  tips: Tip[];
-  is_complete: boolean;
-  peers: { peer: string; may_read: boolean; unacknowledged: number; has_rejected_early: boolean }[];
-  warnings: string[];
-}
-
-interface Problem {
-  kind: string;
-  message: string;
-  is_warning: boolean;
-}
-
-type Replica = From<Sync>;
+type Replica = From<SpaceSync>;
 
 /** Entries of one author that a replica lacks, and the replicas that have them all. */
 interface Gap {
@@ -56,7 +36,7 @@ interface Gap {
 const MAX_GAPS = 5;
 
 export function Spaces() {
-  const rows = ({ spaces }: { spaces: Space[] }) =>
+  const rows = ({ spaces }: SpaceList) =>
     withText(
       spaces.map(({ id, name, status }) => ({ ...status, id, name })),
       "id",
@@ -66,11 +46,7 @@ export function Spaces() {
   return (
     <>
       <h1>Spaces</h1>
-      <MeshPanel
-        title="Spaces of all nodes"
-        source={useGather<{ spaces: Space[] }>("spaces")}
-        rows={rows}
-      >
+      <MeshPanel title="Spaces of all nodes" source={useGather<SpaceList>("spaces")} rows={rows}>
         {(all) => (
           <Table
             rows={grouped(all, ({ name, id }) => `${name} ${id}`)}
@@ -117,7 +93,7 @@ const Agreement = ({ digests }: { digests: string[] }) =>
     <Mark tone="warn">replicas differ</Mark>
   );
 
-const feedOf = ({ author, incarnation }: Tip) => `${author} ${incarnation}`;
+const feedOf = ({ author, incarnation }: SpaceTip) => `${author} ${incarnation}`;
 
 /** Compares each replica's feeds with the longest that any replica has. */
 function findGaps(replicas: Replica[]) {
@@ -183,7 +159,7 @@ export function OneSpace({ id }: { id: string }) {
   const own = useSource<Space>(route`spaces/${id}`, { isOptional: true });
   const people = useSource<SpacePeople>(route`spaces/${id}/people`, { isOptional: true });
   const role = own.value?.status.role;
-  const rows = (body: Sync) => [
+  const rows = (body: SpaceSync) => [
     {
       ...body,
       tips: withText(body.tips, "author"),
@@ -200,7 +176,7 @@ export function OneSpace({ id }: { id: string }) {
       <MeshPanel
         title="Replicas"
         about="Nodes answer at different moments, so while people write, some always lack the newest entries."
-        source={useGather<Sync>(route`spaces/${id}/sync`)}
+        source={useGather<SpaceSync>(route`spaces/${id}/sync`)}
         rows={rows}
       >
         {(replicas) => (
@@ -229,7 +205,7 @@ export function OneSpace({ id }: { id: string }) {
 const Problems = ({ id }: { id: string }) => (
   <MeshPanel
     title="Problems"
-    source={useGather<{ problems: Problem[] }>(route`spaces/${id}/standing`)}
+    source={useGather<SpaceStanding>(route`spaces/${id}/standing`)}
     rows={({ problems }) => withText(problems, "kind", "message")}
   >
     {(problems) => (

@@ -2,52 +2,20 @@
 
 import { useState } from "preact/hooks";
 
-import { route } from "../api.js";
-import { type Maybe, NONE, ago, count, seconds } from "../format.js";
+import { Empty } from "../../shared/actions.js";
+import { route } from "../../shared/api.js";
+import { NONE, ago, count, seconds } from "../../shared/format.js";
+import { Mark, State } from "../../shared/marks.js";
+import type { KvLocks, Replica, ReplicaHealth } from "../../shared/openapi.js";
+import { Answer, Panel } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink, useNameOrder } from "../mesh/context.js";
 import { Prose } from "../mesh/problems.js";
-import { Empty } from "../parts/actions.js";
-import { Mark, State } from "../parts/marks.js";
-import { Answer, Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
-import { useSource } from "../source.js";
-
-export interface Replication {
-  kind: string;
-  name: string;
-  id: Maybe<string>;
-  condition: string;
-  state: string;
-  summary: string;
-  advice: Maybe<string>;
-  concerns: { summary: string; advice: string }[];
-  members: Member[];
-}
-
-interface Member {
-  peer: string;
-  is_leader: boolean;
-  is_voter: boolean;
-  state: string;
-  behind: Maybe<number>;
-}
-
-interface Contender {
-  lease: string;
-  token: number;
-  value: string;
-}
-
-interface Locks {
-  is_stale: boolean;
-  is_complete: boolean;
-  locks: { name: string; holder: Contender; waiting: number }[];
-  leases: { id: string; ttl_seconds: number; renewed_ms: Maybe<number>; keys: string[] }[];
-}
 
 const KINDS: Record<string, string> = { store: "Store", shardmap: "Sharded map", broker: "Broker" };
 
-export const Summary = ({ of }: { of: Replication }) => (
+export const Summary = ({ of }: { of: ReplicaHealth }) => (
   <>
     <State of={of.state} /> <Prose text={of.advice ? `${of.summary}: ${of.advice}` : of.summary} />
     {of.concerns.map(({ summary, advice }) => (
@@ -60,7 +28,7 @@ export const Summary = ({ of }: { of: Replication }) => (
 );
 
 export function Stores() {
-  const source = useSource<Replication[]>("replication/health");
+  const source = useSource<ReplicaHealth[]>("replication/health");
   const none = <Empty type="aether kv create">This node is not a member of a store.</Empty>;
   return (
     <>
@@ -98,12 +66,12 @@ export function Stores() {
   );
 }
 
-const rank = (member: Member) => Number(member.is_leader) + Number(member.is_voter);
+const rank = (member: Replica) => Number(member.is_leader) + Number(member.is_voter);
 
-const roleOf = ({ is_leader, is_voter }: Member) =>
+const roleOf = ({ is_leader, is_voter }: Replica) =>
   is_leader ? <State of="leader" /> : is_voter ? "voter" : "learner";
 
-function Members({ members }: { members: Member[] }) {
+function Members({ members }: { members: Replica[] }) {
   const byNode = useNameOrder();
   return (
     <Table
@@ -123,7 +91,7 @@ function Members({ members }: { members: Member[] }) {
 function LocksOf({ stores }: { stores: string[] }) {
   const [chosen = "", choose] = useState<string>();
   const store = stores.includes(chosen) ? chosen : (stores[0] ?? "");
-  const source = useSource<Locks>(route`stores/${store}/locks`);
+  const source = useSource<KvLocks>(route`stores/${store}/locks`);
   const about = stores.length > 1 && (
     <select
       aria-label="Store"

@@ -2,25 +2,15 @@
 
 import { useState } from "preact/hooks";
 
-import { post, route } from "../api.js";
-import { type Maybe, NONE, ago, count, plural } from "../format.js";
-import { useAction } from "../parts/actions.js";
-import { Title } from "../parts/marks.js";
-import { Answer, Panel } from "../parts/panel.js";
-import { PAGE_ROWS, Table } from "../parts/table.js";
-import { useSource } from "../source.js";
+import { useAction } from "../../shared/actions.js";
+import { post, route } from "../../shared/api.js";
+import { NONE, ago, count, plural } from "../../shared/format.js";
+import { Title } from "../../shared/marks.js";
+import type { Queue, Task, TaskBatchOutcome } from "../../shared/openapi.js";
+import { Answer, Panel } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
+import { PAGE_ROWS, Table } from "../../shared/table.js";
 import { BrokerNotice, useBroker } from "./broker.js";
-import type { Queue } from "./queues.js";
-
-interface Task {
-  task: number;
-  kind: Maybe<string>;
-  payload: { text?: string; base64?: string };
-  attempts: number;
-  since: number;
-  worker: Maybe<string>;
-  error: Maybe<string>;
-}
 
 const STATES = ["ready", "leased", "delayed", "waiting", "dead", "completed"] as const;
 const RETRIED = ["dead", "delayed"];
@@ -69,14 +59,13 @@ function Summary({ queue, state }: { queue?: Queue; state: string }) {
 }
 
 async function applyToAll(action: string, verb: string, tasks: number[]) {
-  type Outcome = { done: number[]; refused: { error: string }[] };
-  const { done, refused } = await post<Outcome>(`tasks/${action}`, { tasks });
+  const { done, refused } = await post<TaskBatchOutcome>(`tasks/${action}`, { tasks });
   const rest = refused[0] ? ` ${count(refused.length)} refused: ${refused[0].error}` : "";
   return `${verb} ${plural(done.length, "task")}.${rest}`;
 }
 
 function payloadOf({ payload: { text } }: Task) {
-  if (text === undefined) return <span class="soft">binary</span>;
+  if (typeof text !== "string") return <span class="soft">binary</span>;
   return (
     <span class="mono">{text.length > MAX_PAYLOAD ? `${text.slice(0, MAX_PAYLOAD)}…` : text}</span>
   );

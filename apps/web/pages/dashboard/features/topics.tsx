@@ -2,34 +2,25 @@
 
 import { useEffect, useState } from "preact/hooks";
 
-import { follow, post, route } from "../api.js";
-import { clock, count, grouped, plural, quoted, sum } from "../format.js";
+import { Empty, Form, useAction } from "../../shared/actions.js";
+import { follow, post, route } from "../../shared/api.js";
+import { clock, count, grouped, plural, quoted, sum } from "../../shared/format.js";
+import { Title } from "../../shared/marks.js";
+import type {
+  Published,
+  TopicEvent,
+  TopicEventMessage,
+  TopicStatus,
+} from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { Table } from "../../shared/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { MeshPanel, useGather, withText } from "../mesh/gather.js";
-import { Empty, Form, useAction } from "../parts/actions.js";
-import { Title } from "../parts/marks.js";
-import { Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
 import { type MessageId, Path } from "./path.js";
 
-interface TopicStatus {
-  name: string;
-  published: number;
-  received: number;
-  waiting: number;
-  missed: number;
-}
-
-interface Message extends MessageId {
-  /** Missing if the message isn't text, or couldn't be fetched. */
-  value?: string;
-  error?: string;
-  time_ms?: number;
-}
-
-type TopicEvent =
-  | { event: "missed"; count: number }
-  | (Message & { event: "message" | "undecodable" | "unpulled" });
+/** One that isn't text, or couldn't be fetched, has an error instead of a value. */
+type Message = MessageId &
+  Partial<Pick<TopicEventMessage, "value" | "time_ms">> & { error?: string };
 
 const MAX_MESSAGES = 50;
 const MAX_TEXT = 500;
@@ -37,7 +28,7 @@ const MAX_TEXT = 500;
 export function Topics() {
   const open = ({ name = "" }) => location.assign(route`#/topics/${name}`);
   const total =
-    (field: Exclude<keyof TopicStatus, "name">) =>
+    (field: Exclude<keyof TopicStatus, "name" | "neighbours">) =>
     ([, rows]: [string, TopicStatus[]]) =>
       count(sum(rows, (row) => row[field]));
   return (
@@ -84,7 +75,8 @@ function useMessages(path: string) {
     const running = new AbortController();
     const hear = (event: TopicEvent) => {
       if (event.event === "missed") return setMissed((before) => before + event.count);
-      const message = { ...event, value: event.value?.slice(0, MAX_TEXT) };
+      const message =
+        event.event === "message" ? { ...event, value: event.value.slice(0, MAX_TEXT) } : event;
       setMessages((before) => [message, ...before.slice(0, MAX_MESSAGES - 1)]);
     };
     follow(path, running.signal, hear, (error) =>
@@ -106,7 +98,7 @@ export function OneTopic({ name }: { name: string }) {
   const publish = ({ text = "" }) =>
     run(async () => {
       hold(undefined);
-      const { neighbours } = await post<{ neighbours: number }>(path, text);
+      const { neighbours } = await post<Published>(path, text);
       return neighbours
         ? `Published; ${plural(neighbours, "neighbour")} subscribed.`
         : "Published, but no other node subscribes.";

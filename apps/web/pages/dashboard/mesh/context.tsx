@@ -3,65 +3,10 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 
-import { route } from "../api.js";
-import { type Maybe, byName, shortId } from "../format.js";
-import type { Source } from "../source.js";
-
-export interface Overview {
-  time: number;
-  peer: string;
-  name: string;
-  mesh: string;
-  problems: Problem[];
-  nodes: MeshNode[];
-  omitted: number;
-  links: Link[];
-  events: MeshEvent[];
-}
-
-export interface Problem {
-  id: string;
-  severity: "critical" | "warning" | "notice";
-  about: string;
-  nodes: string[];
-  says: string;
-  advice: Maybe<string>;
-  since: number;
-}
-
-export interface MeshNode {
-  peer: string;
-  name: string;
-  is_self: boolean;
-  state: "live" | "suspect" | "dead" | "left";
-  answer: string;
-  note: Maybe<string>;
-  answered: Maybe<number>;
-  stale: boolean;
-  version: Maybe<string>;
-  uptime_seconds: Maybe<number>;
-  cpu: Maybe<number>;
-  memory_bytes: Maybe<number>;
-  disk_free_bytes: Maybe<number>;
-  leads: string[];
-}
-
-export interface Link {
-  a: string;
-  b: string;
-  path: "direct" | "relayed" | "none";
-  round_trip_ms: Maybe<number>;
-  /** The end that no longer hears the other, if the link is cut one way. */
-  deaf: Maybe<string>;
-}
-
-export interface MeshEvent {
-  number: number;
-  time: number;
-  kind: string;
-  peer: Maybe<string>;
-  says: string;
-}
+import { route } from "../../shared/api.js";
+import { type Maybe, byName, shortId } from "../../shared/format.js";
+import type { Overview } from "../../shared/openapi.js";
+import type { Source } from "../../shared/source.js";
 
 export const Mesh = createContext<Source<Overview>>({ path: "overview" });
 

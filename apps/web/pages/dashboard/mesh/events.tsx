@@ -1,7 +1,8 @@
-import { clock } from "../format.js";
-import { Mark, type Tone } from "../parts/marks.js";
-import { Table } from "../parts/table.js";
-import type { MeshEvent } from "./context.js";
+import { clock } from "../../shared/format.js";
+import { Mark, type Tone } from "../../shared/marks.js";
+import type { Overview } from "../../shared/openapi.js";
+import { Table } from "../../shared/table.js";
+import { type Entry, logOf } from "./log.js";
 import { Prose } from "./problems.js";
 
 const KINDS: Record<string, [label: string, Tone]> = {
@@ -13,14 +14,14 @@ const KINDS: Record<string, [label: string, Tone]> = {
   problem_ended: ["resolved", "good"],
 };
 
-function kindOf({ kind }: MeshEvent) {
+function kindOf({ kind }: Entry) {
   const [label, tone] = KINDS[kind] ?? [kind, "plain"];
   return <Mark tone={tone}>{label}</Mark>;
 }
 
-export const Events = ({ events }: { events: MeshEvent[] }) => (
+export const Events = ({ mesh, peer }: { mesh: Overview; peer?: string }) => (
   <Table
-    rows={events}
+    rows={logOf(mesh).filter((event) => !peer || event.peer === peer)}
     first={8}
     id={(event) => event.number}
     empty="Nothing has happened since this node started."

@@ -1,36 +1,19 @@
 // Buttons that inflict faults on a testnet. Other nodes have no such routes, and show none.
 
-import { post } from "../api.js";
-import { millis } from "../format.js";
-import { Form, useAction } from "../parts/actions.js";
-import { Mark } from "../parts/marks.js";
-import { Panel } from "../parts/panel.js";
-import { useSource } from "../source.js";
-
-interface Testnet {
-  /** The node that serves this page. */
-  node: number;
-  nodes: TestnetNode[];
-}
-
-interface TestnetNode {
-  node: number;
-  name: string;
-  peer: string;
-  api: string;
-  process: string;
-  side: number;
-  deaf_to: number[];
-  delay_ms: number;
-  disk_full: boolean;
-}
+import { Form, useAction } from "../../shared/actions.js";
+import { post } from "../../shared/api.js";
+import { millis } from "../../shared/format.js";
+import { Mark } from "../../shared/marks.js";
+import type { TestnetFault, TestnetNodes } from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { useSource } from "../../shared/source.js";
 
 const DELAY_MS = 200;
 
 export function useFaults() {
-  const source = useSource<Testnet>("testnet", { isOptional: true });
+  const source = useSource<TestnetNodes>("testnet", { isOptional: true });
   const { run, outcome } = useAction();
-  const inflict = (fault: object, done: string) =>
+  const inflict = (fault: TestnetFault, done: string) =>
     run(() => post("testnet/faults", fault).then(() => done));
   const find = (peer: string) => source.value?.nodes.find((node) => node.peer === peer);
   return { source, inflict, outcome, find };
@@ -67,7 +50,7 @@ export function FaultButtons({ faults, peer, all }: Props & { all?: boolean }) {
   const found = faults.find(peer);
   if (!found) return null;
   const { node, name, process } = found;
-  const button = (label: string, fault: object, done: string, disabled = false) => (
+  const button = (label: string, fault: TestnetFault, done: string, disabled = false) => (
     <button
       class="small"
       aria-label={`${label} ${name}`}

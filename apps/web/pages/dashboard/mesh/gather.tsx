@@ -2,20 +2,14 @@
 
 import type { ComponentChildren } from "preact";
 
-import { route } from "../api.js";
-import { type Maybe, grouped } from "../format.js";
-import { Panel } from "../parts/panel.js";
-import { type Source, useSource } from "../source.js";
+import { route } from "../../shared/api.js";
+import { type Maybe, grouped } from "../../shared/format.js";
+import type { Gathered as AnyGathered } from "../../shared/openapi.js";
+import { Panel } from "../../shared/panel.js";
+import { type Source, useSource } from "../../shared/source.js";
 import { NodeList } from "./context.js";
 
-export interface Gathered<T> {
-  peer: string;
-  name: string;
-  answer: string;
-  status: Maybe<number>;
-  body: Maybe<T>;
-  stale: boolean;
-}
+export type Gathered<T> = Omit<AnyGathered, "body"> & { body: Maybe<T> };
 
 /** A row, with the node that reported it. */
 export type From<Row> = Row & { from: string; isStale: boolean };

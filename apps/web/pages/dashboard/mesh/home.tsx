@@ -1,10 +1,21 @@
-// The first page: what is wrong, then the nodes, their links, and what has happened.
+// The first page: what is wrong beside the map, then the nodes, what has happened, and the links.
 
-import { NONE, bytes, clock, count, millis, percent, plural, seconds } from "../format.js";
-import { State, Tile } from "../parts/marks.js";
-import { Answer, Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
-import { type MeshNode, NodeLink, type Overview, useMesh } from "./context.js";
+import {
+  NONE,
+  bytes,
+  clock,
+  count,
+  millis,
+  percent,
+  plural,
+  seconds,
+} from "../../shared/format.js";
+import { State, Tile } from "../../shared/marks.js";
+import type { Overview, OverviewNode } from "../../shared/openapi.js";
+import { Answer, Panel } from "../../shared/panel.js";
+import { Table } from "../../shared/table.js";
+import { causesOf } from "./causes.js";
+import { NodeLink, useMesh } from "./context.js";
 import { Events } from "./events.js";
 import { FaultButtons, type Faults, Heal, Inflicted, useFaults } from "./faults.js";
 import { FEW_NODES, MeshMap } from "./map.js";
@@ -14,35 +25,38 @@ import { Problems } from "./problems.js";
 export function Home() {
   const source = useMesh();
   const faults = useFaults();
+  const isMany = (source.value?.nodes?.length ?? 0) > FEW_NODES;
   return (
-    <>
+    <div class={faults.source.value ? "home testnet" : "home"}>
       <h1>{source.value ? `Mesh ${source.value.mesh}` : "Mesh"}</h1>
-      <div class={source.error && "faded"}>
-        <Answer source={source}>
-          {(mesh) => (
-            <>
-              <Verdict mesh={mesh} isStale={Boolean(source.error)} />
-              <Problems problems={mesh.problems} />
-              <Counts mesh={mesh} />
-            </>
-          )}
-        </Answer>
+      <div class={isMany ? "halves situation many" : "halves situation"}>
+        <div class={source.error ? "findings faded" : "findings"}>
+          <Answer source={source}>
+            {(mesh) => (
+              <>
+                <Counts mesh={mesh} />
+                <Verdict mesh={mesh} isStale={Boolean(source.error)} />
+                <Problems causes={causesOf(mesh, faults.source.value)} />
+              </>
+            )}
+          </Answer>
+        </div>
+        <Panel title="Map" source={source}>
+          {(mesh) => <MeshMap mesh={mesh} />}
+        </Panel>
       </div>
       <Panel title="Nodes" source={source}>
         {(mesh) => <Nodes mesh={mesh} faults={faults} />}
       </Panel>
-      <div class={(source.value?.nodes?.length ?? 0) > FEW_NODES ? "halves wide" : "halves"}>
-        <Panel title="Map" source={source}>
-          {(mesh) => <MeshMap mesh={mesh} />}
+      <div class={isMany ? "halves wide" : "halves top"}>
+        <Panel title="Recent events" source={source}>
+          {(mesh) => <Events mesh={mesh} />}
         </Panel>
         <Panel title="Links" source={source}>
           {(mesh) => <Matrix mesh={mesh} />}
         </Panel>
       </div>
-      <Panel title="Recent events" source={source}>
-        {({ events }) => <Events events={events} />}
-      </Panel>
-    </>
+    </div>
   );
 }
 
@@ -72,13 +86,13 @@ function Counts({ mesh: { nodes, links } }: { mesh: Overview }) {
       <Tile value={inState("suspect")} label="suspect" tone={inState("suspect") > 0 && "warn"} />
       <Tile value={inState("dead")} label="dead" tone={inState("dead") > 0 && "bad"} />
       <Tile value={count(up.length)} label={relayed ? `links, ${relayed} relayed` : "links"} />
-      <Tile value={millis(trips[trips.length >> 1])} label="median round trip" />
+      <Tile value={millis(trips[trips.length >> 1])} label="round trip" />
     </div>
   );
 }
 
 /** A node's state, and why its numbers may be old or missing. */
-export const NodeState = ({ node }: { node: MeshNode }) => (
+export const NodeState = ({ node }: { node: OverviewNode }) => (
   <>
     <State of={node.state} />
     {node.state === "live" && node.answer !== "ok" && <State of={node.answer} />}
@@ -88,13 +102,13 @@ export const NodeState = ({ node }: { node: MeshNode }) => (
 
 function Nodes({ mesh, faults }: { mesh: Overview; faults: Faults }) {
   const isTestnet = faults.source.value !== undefined;
-  const name = ({ peer, is_self, leads }: MeshNode) => (
+  const name = ({ peer, is_self, leads }: OverviewNode) => (
     <>
       <NodeLink peer={peer} /> {is_self && <span class="soft">(this node)</span>}
       {leads.length > 0 && <small>leads {leads.join(", ")}</small>}
     </>
   );
-  const state = (node: MeshNode) => (
+  const state = (node: OverviewNode) => (
     <span class="row">
       <NodeState node={node} /> <Inflicted faults={faults} peer={node.peer} />
     </span>

@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 
-import { route } from "../api.js";
-import type { Link, MeshNode, Overview } from "./context.js";
+import { route } from "../../shared/api.js";
+import type { Overview, OverviewLink, OverviewNode } from "../../shared/openapi.js";
 
 const RADIUS = 150;
 /** With more nodes, names would collide at the top and the bottom, so they point outwards. */
@@ -67,7 +67,7 @@ export function MeshMap({ mesh: { nodes, links } }: { mesh: Overview }) {
   );
 }
 
-function Line(props: { link: Link; places: Map<string, Place>; chosen?: string }) {
+function Line(props: { link: OverviewLink; places: Map<string, Place>; chosen?: string }) {
   const { link, places, chosen } = props;
   const to = places.get(link.deaf === link.b ? link.b : link.a);
   const from = places.get(link.deaf === link.b ? link.a : link.b);
@@ -91,7 +91,7 @@ function Line(props: { link: Link; places: Map<string, Place>; chosen?: string }
 }
 
 function Dot(props: {
-  node: MeshNode;
+  node: OverviewNode;
   place: Place;
   isMany: boolean;
   choose: (peer?: string) => void;

@@ -1,14 +1,15 @@
 // Every link in both directions: a row shows whom its node hears.
 
-import { millis } from "../format.js";
-import { type Link, type MeshNode, NodeLink, type Overview } from "./context.js";
+import { millis } from "../../shared/format.js";
+import type { Overview, OverviewLink, OverviewNode } from "../../shared/openapi.js";
+import { NodeLink } from "./context.js";
 import { FEW_NODES } from "./map.js";
 
 /** A round trip from which on a cell stands out. */
 const SLOW_MS = 150;
 
 /** Describes a link from one of its ends: by a class, a sign for a cell, and words. */
-export function describe(link: Link | undefined, peer: string) {
+export function describe(link: OverviewLink | undefined, peer: string) {
   if (!link) return { kind: "unknown", sign: "", words: "unknown" };
   if (link.deaf === peer) return { kind: "deaf", sign: "✕", words: "cut one way: doesn't hear it" };
   if (link.deaf)
@@ -28,7 +29,7 @@ export function describe(link: Link | undefined, peer: string) {
 
 export function Matrix({ mesh: { nodes, links } }: { mesh: Overview }) {
   const byEnds = new Map(links.map((link) => [`${link.a} ${link.b}`, link]));
-  const cell = (row: MeshNode, column: MeshNode) => {
+  const cell = (row: OverviewNode, column: OverviewNode) => {
     if (row === column) return <td class="same" />;
     const link =
       byEnds.get(`${row.peer} ${column.peer}`) ?? byEnds.get(`${column.peer} ${row.peer}`);

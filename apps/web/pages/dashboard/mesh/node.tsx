@@ -1,11 +1,13 @@
 // One node: its problems, its numbers, its links and what has happened to it.
 
-import { route } from "../api.js";
-import { ago, bytes, percent, seconds } from "../format.js";
-import { Facts, Mark, Tile, Title, type Tone } from "../parts/marks.js";
-import { Answer, Panel } from "../parts/panel.js";
-import { Table } from "../parts/table.js";
-import { type MeshNode, NodeLink, type Overview, nameOf, useMesh } from "./context.js";
+import { route } from "../../shared/api.js";
+import { ago, bytes, percent, seconds } from "../../shared/format.js";
+import { Facts, Mark, Tile, Title, type Tone } from "../../shared/marks.js";
+import type { Overview, OverviewNode } from "../../shared/openapi.js";
+import { Answer, Panel } from "../../shared/panel.js";
+import { Table } from "../../shared/table.js";
+import { type Cause, causesOf } from "./causes.js";
+import { NodeLink, nameOf, useMesh } from "./context.js";
 import { Events } from "./events.js";
 import { FaultPanel, useFaults } from "./faults.js";
 import { NodeState } from "./home.js";
@@ -24,14 +26,11 @@ export function OneNode({ peer }: { peer: string }) {
   const source = useMesh();
   const faults = useFaults();
   const node = source.value?.nodes?.find((one) => one.peer === peer);
+  const isInvolved = (cause: Cause) =>
+    [cause, ...cause.effects].some(({ nodes }) => nodes.includes(peer));
   return (
     <>
       <Title under="Mesh">{nameOf(source.value, peer)}</Title>
-      <Answer source={source}>
-        {({ problems }) => (
-          <Problems problems={problems.filter(({ nodes }) => nodes.includes(peer))} />
-        )}
-      </Answer>
       {node && (
         <div class={node.stale || source.error ? "tiles faded" : "tiles"}>
           <Tile value={seconds(node.uptime_seconds)} label="up" />
@@ -42,25 +41,28 @@ export function OneNode({ peer }: { peer: string }) {
       )}
       <div class="halves top">
         <div>
+          <FaultPanel faults={faults} peer={peer} />
+          <Answer source={source}>
+            {(mesh) => <Problems causes={causesOf(mesh, faults.source.value).filter(isInvolved)} />}
+          </Answer>
           <Panel title="Node" source={source}>
             {() =>
               node ? <About node={node} /> : <p class="note">This node is not in the overview.</p>
             }
           </Panel>
-          <FaultPanel faults={faults} peer={peer} />
         </div>
         <Panel title="Links" source={source}>
           {(mesh) => <Links mesh={mesh} peer={peer} />}
         </Panel>
       </div>
       <Panel title="Recent events" source={source}>
-        {({ events }) => <Events events={events.filter((event) => event.peer === peer)} />}
+        {(mesh) => <Events mesh={mesh} peer={peer} />}
       </Panel>
     </>
   );
 }
 
-const About = ({ node }: { node: MeshNode }) => (
+const About = ({ node }: { node: OverviewNode }) => (
   <Facts
     of={{
       State: (
@@ -80,7 +82,7 @@ const About = ({ node }: { node: MeshNode }) => (
 
 function Links({ mesh, peer }: { mesh: Overview; peer: string }) {
   const own = mesh.links.filter(({ a, b }) => a === peer || b === peer);
-  const linkTo = (other: MeshNode) => {
+  const linkTo = (other: OverviewNode) => {
     const { kind, words } = describe(
       own.find(({ a, b }) => a === other.peer || b === other.peer),
       peer,

@@ -2,9 +2,11 @@
 
 import { useState } from "preact/hooks";
 
-import { clock, count } from "../format.js";
-import { Command } from "../parts/actions.js";
-import { NodeList, type Problem } from "./context.js";
+import { Command } from "../../shared/actions.js";
+import { clock, count, withNames } from "../../shared/format.js";
+import type { OverviewProblem } from "../../shared/openapi.js";
+import type { Cause } from "./causes.js";
+import { NodeList, useMesh } from "./context.js";
 
 const TONES = { critical: "bad", warning: "warn", notice: "notice" };
 const SHOWN_AT_FIRST = 6;
@@ -13,23 +15,43 @@ const COMMAND = /^aether [^;&|$()<>\p{C}]+$/u;
 
 const code = (text: string) => (COMMAND.test(text) ? <Command text={text} /> : <code>{text}</code>);
 
-/** Shows what is between backticks as code, or as a command to copy. */
-export const Prose = ({ text }: { text: string }) => (
-  <>{text.split("`").map((part, index) => (index % 2 ? code(part) : part))}</>
+/** Shows what is between backticks as code, or as a command to copy. Elsewhere it names nodes. */
+export function Prose({ text }: { text: string }) {
+  const nodes = useMesh().value?.nodes;
+  return (
+    <>{text.split("`").map((part, index) => (index % 2 ? code(part) : withNames(part, nodes)))}</>
+  );
+}
+
+const Advice = ({ of: { advice } }: { of: OverviewProblem }) =>
+  advice ? (
+    <div class="advice">
+      <Prose text={advice} />
+    </div>
+  ) : null;
+
+const Effect = ({ problem }: { problem: OverviewProblem }) => (
+  <details class={problem.severity}>
+    <summary>
+      <b>{problem.about}</b> <Prose text={problem.says} />
+    </summary>
+    <Advice of={problem} />
+  </details>
 );
 
-function One({ problem: { severity, about, says, advice, nodes, since } }: { problem: Problem }) {
+function One({ cause }: { cause: Cause }) {
+  const { severity, about, says, nodes, since, effects } = cause;
   return (
     <div class={`verdict ${TONES[severity]}`}>
       <div>
         <b>
+          {/^\S+: /.test(says) && `${about} `}
           <Prose text={says} />
         </b>
-        {advice && (
-          <div class="advice">
-            <Prose text={advice} />
-          </div>
-        )}
+        <Advice of={cause} />
+        {effects.map((problem) => (
+          <Effect key={problem.id} problem={problem} />
+        ))}
         <small>
           {severity} · {about} · since {clock(since)}
           {nodes.length > 0 && [" · ", <NodeList peers={nodes} />]}
@@ -39,17 +61,18 @@ function One({ problem: { severity, about, says, advice, nodes, since } }: { pro
   );
 }
 
-export function Problems({ problems }: { problems: Problem[] }) {
+export function Problems({ causes }: { causes: Cause[] }) {
   const [limit, setLimit] = useState(SHOWN_AT_FIRST);
   return (
     <section class="problems" aria-label="Problems">
-      {problems.slice(0, limit).map((problem) => (
-        <One key={problem.id} problem={problem} />
+      {causes.length > 1 && <small>{count(causes.length)} causes, the worst first</small>}
+      {causes.slice(0, limit).map((cause) => (
+        <One key={cause.id} cause={cause} />
       ))}
-      {problems.length > limit && (
+      {causes.length > limit && (
         <p>
           <button class="small" onClick={() => setLimit(Infinity)}>
-            Show all {count(problems.length)} problems
+            Show all {count(causes.length)} problems
           </button>
         </p>
       )}

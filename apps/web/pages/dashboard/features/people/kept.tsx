@@ -2,14 +2,14 @@
 
 import { useState } from "preact/hooks";
 
-import { remove, route } from "../../api.js";
-import { count } from "../../format.js";
-import { Confirm, RowButton } from "../../parts/confirm.js";
-import { Panel } from "../../parts/panel.js";
-import { Table } from "../../parts/table.js";
-import type { Source } from "../../source.js";
+import { remove, route } from "../../../shared/api.js";
+import { Confirm, RowButton } from "../../../shared/confirm.js";
+import { count } from "../../../shared/format.js";
+import type { Person } from "../../../shared/openapi.js";
+import { Panel } from "../../../shared/panel.js";
+import type { Source } from "../../../shared/source.js";
+import { Table } from "../../../shared/table.js";
 import { Named } from "../spaces/participants.js";
-import type { Person } from "./types.js";
 
 const devicesOf = ({ nodes }: Person) =>
   nodes.filter((node) => !node.is_keeper && !node.is_removed);

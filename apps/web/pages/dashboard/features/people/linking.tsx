@@ -2,16 +2,12 @@
 
 import { useState } from "preact/hooks";
 
-import { post } from "../../api.js";
-import { clock } from "../../format.js";
-import { Form, useAction } from "../../parts/actions.js";
-import { Field, Secret, WordsField } from "../../parts/fields.js";
-import { Card } from "../../parts/panel.js";
-
-interface LinkCode {
-  code: string;
-  expires_in_seconds: number;
-}
+import { Form, useAction } from "../../../shared/actions.js";
+import { post } from "../../../shared/api.js";
+import { Field, Secret, WordsField } from "../../../shared/fields.js";
+import { clock } from "../../../shared/format.js";
+import type { LinkCode } from "../../../shared/openapi.js";
+import { Card } from "../../../shared/panel.js";
 
 const KINDS =
   "A device reads and writes all of a person's private spaces. A keeper stores them, and can't read them.";

@@ -2,22 +2,17 @@
 
 import { useState } from "preact/hooks";
 
-import { route } from "../../api.js";
-import { Command, Empty } from "../../parts/actions.js";
-import { RowButton } from "../../parts/confirm.js";
-import { Facts, Mark, State } from "../../parts/marks.js";
-import { Panel } from "../../parts/panel.js";
-import { Table } from "../../parts/table.js";
-import { type Source, useSource } from "../../source.js";
+import { Command, Empty } from "../../../shared/actions.js";
+import { route } from "../../../shared/api.js";
+import { RowButton } from "../../../shared/confirm.js";
+import { Facts, Mark, State } from "../../../shared/marks.js";
+import type { Person, PersonNode, PersonSpace, SpaceList } from "../../../shared/openapi.js";
+import { Panel } from "../../../shared/panel.js";
+import { type Source, useSource } from "../../../shared/source.js";
+import { Table } from "../../../shared/table.js";
 import { Named } from "../spaces/participants.js";
 import { Removal } from "./removal.js";
 import type { Reported } from "./report.js";
-import type { Person, PersonNode, PersonSpace } from "./types.js";
-
-interface OwnSpaces {
-  spaces: { id: string; status: { role?: string; warnings?: string[] } }[];
-  closed: { id: string }[];
-}
 
 export const OwnPerson = (props: {
   source: Source<Person>;
@@ -91,9 +86,9 @@ const Addresses = ({ keepers }: { keepers: PersonNode[] }) => (
 );
 
 function Spaces({ spaces }: { spaces: PersonSpace[] }) {
-  const own = useSource<OwnSpaces>("spaces").value;
+  const own = useSource<SpaceList>("spaces").value;
   const state = ({ id }: PersonSpace) => {
-    if (own?.closed.some((space) => space.id === id)) return <State of="closed" />;
+    if (own?.closed?.some((space) => space.id === id)) return <State of="closed" />;
     const status = own?.spaces.find((space) => space.id === id)?.status;
     if (!status) return own && <Mark tone="warn">not on this node</Mark>;
     return (

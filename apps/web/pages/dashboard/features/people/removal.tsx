@@ -2,11 +2,11 @@
 
 import { useState } from "preact/hooks";
 
-import { Refused, remove, route } from "../../api.js";
-import { Confirm } from "../../parts/confirm.js";
+import { Refused, remove, route } from "../../../shared/api.js";
+import { Confirm } from "../../../shared/confirm.js";
+import type { PersonNode, SpaceReport } from "../../../shared/openapi.js";
 import { Named } from "../spaces/participants.js";
-import type { Reported, SpaceReport } from "./report.js";
-import type { PersonNode } from "./types.js";
+import type { Reported } from "./report.js";
 
 interface Props {
   node: PersonNode;

@@ -2,19 +2,12 @@
 
 import { useEffect } from "preact/hooks";
 
-import { route } from "../../api.js";
-import type { Maybe } from "../../format.js";
-import { Mark } from "../../parts/marks.js";
-import { Card } from "../../parts/panel.js";
-import { Table } from "../../parts/table.js";
-import { type Participant, Who } from "../spaces/participants.js";
-
-export interface SpaceReport {
-  id: string;
-  name: string;
-  problem: Maybe<string>;
-  admitted: Participant[];
-}
+import { route } from "../../../shared/api.js";
+import { Mark } from "../../../shared/marks.js";
+import type { SpaceReport } from "../../../shared/openapi.js";
+import { Card } from "../../../shared/panel.js";
+import { Table } from "../../../shared/table.js";
+import { Who } from "../spaces/participants.js";
 
 export interface Reported {
   done: "removed" | "recovered";

@@ -1,17 +1,18 @@
 // Creating a person, and recovering one by their words.
 
-import { post } from "../../api.js";
-import { Form, useAction } from "../../parts/actions.js";
-import { Field, WordsField } from "../../parts/fields.js";
-import { Card } from "../../parts/panel.js";
-import type { Reported, SpaceReport } from "./report.js";
+import { Form, useAction } from "../../../shared/actions.js";
+import { post } from "../../../shared/api.js";
+import { Field, WordsField } from "../../../shared/fields.js";
+import type { PersonCreated, SpaceReport } from "../../../shared/openapi.js";
+import { Card } from "../../../shared/panel.js";
+import type { Reported } from "./report.js";
 
 export function Create({ show }: { show: (words: string) => void }) {
   const { run, outcome } = useAction();
   const create = ({ name = "", device = "" }) =>
     run(async () => {
       const person = { name: name.trim(), device: device.trim() || null };
-      show((await post<{ words: string }>("person", person)).words);
+      show((await post<PersonCreated>("person", person)).words);
       return "";
     });
   return (

@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 
-import { Form } from "../../parts/actions.js";
-import { Card } from "../../parts/panel.js";
+import { Form } from "../../../shared/actions.js";
+import { Card } from "../../../shared/panel.js";
 
 /** Outlives the component, so that a click on the menu doesn't lose the words. */
 let unconfirmed: string | undefined;

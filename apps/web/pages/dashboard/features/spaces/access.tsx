@@ -1,12 +1,12 @@
 // The mark that shows a space's access mode.
 
-import { route } from "../../api.js";
-import { NONE } from "../../format.js";
+import { route } from "../../../shared/api.js";
+import { NONE } from "../../../shared/format.js";
+import { Mark } from "../../../shared/marks.js";
+import type { SpacePeople } from "../../../shared/openapi.js";
+import { useSource } from "../../../shared/source.js";
 import { useMesh } from "../../mesh/context.js";
 import type { From } from "../../mesh/gather.js";
-import { Mark } from "../../parts/marks.js";
-import { useSource } from "../../source.js";
-import type { SpacePeople } from "./participants.js";
 
 /** The modes by space id. A mode never changes, so it is asked for only until it is known. */
 const modes = new Map<string, string>();

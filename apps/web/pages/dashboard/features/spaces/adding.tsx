@@ -2,10 +2,11 @@
 
 import { useState } from "preact/hooks";
 
-import { post, route } from "../../api.js";
-import { Form, useAction } from "../../parts/actions.js";
-import { Field } from "../../parts/fields.js";
-import { Card } from "../../parts/panel.js";
+import { Form, useAction } from "../../../shared/actions.js";
+import { post, route } from "../../../shared/api.js";
+import { Field } from "../../../shared/fields.js";
+import type { Space } from "../../../shared/openapi.js";
+import { Card } from "../../../shared/panel.js";
 
 const MODES: Record<string, string> = {
   open: "Anyone with the ticket can read and write.",
@@ -17,7 +18,7 @@ const MODES: Record<string, string> = {
 /** Adds a space, and goes to its page. */
 async function add(path: string, request: object) {
   const page = location.hash;
-  const { id } = await post<{ id: string }>(path, request, { isSlow: true });
+  const { id } = await post<Space>(path, request, { isSlow: true });
   if (location.hash === page) location.hash = route`#/spaces/${id}`;
   return "";
 }

@@ -1,18 +1,16 @@
 // What this node has in a space.
 
-import { route } from "../../api.js";
-import { NONE } from "../../format.js";
-import { Facts } from "../../parts/marks.js";
-import { Card, Panel } from "../../parts/panel.js";
-import { useSource } from "../../source.js";
+import { route } from "../../../shared/api.js";
+import { NONE } from "../../../shared/format.js";
+import { Facts } from "../../../shared/marks.js";
+import type { SpaceContents } from "../../../shared/openapi.js";
+import { Card, Panel } from "../../../shared/panel.js";
+import { useSource } from "../../../shared/source.js";
 
 const TITLE = "Contents on this node";
 
 export const Contents = ({ id }: { id: string }) => (
-  <Panel
-    title={TITLE}
-    source={useSource<{ maps: string[]; documents: string[] }>(route`spaces/${id}/contents`)}
-  >
+  <Panel title={TITLE} source={useSource<SpaceContents>(route`spaces/${id}/contents`)}>
     {({ maps, documents }) => (
       <Facts of={{ Maps: maps.join(", ") || NONE, Documents: documents.join(", ") || NONE }} />
     )}

@@ -2,31 +2,25 @@
 
 import { useState } from "preact/hooks";
 
-import { post, remove, route } from "../../api.js";
-import { type Maybe, ago } from "../../format.js";
-import { Form, useAction } from "../../parts/actions.js";
-import { RowButton } from "../../parts/confirm.js";
-import { Secret } from "../../parts/fields.js";
-import { Panel } from "../../parts/panel.js";
-import { Table } from "../../parts/table.js";
-import { useSource } from "../../source.js";
-
-interface Invite {
-  id: string;
-  role: string;
-  expires: string;
-  link: Maybe<string>;
-}
+import { Form, useAction } from "../../../shared/actions.js";
+import { post, remove, route } from "../../../shared/api.js";
+import { RowButton } from "../../../shared/confirm.js";
+import { Secret } from "../../../shared/fields.js";
+import { ago } from "../../../shared/format.js";
+import type { SpaceInvite } from "../../../shared/openapi.js";
+import { Panel } from "../../../shared/panel.js";
+import { useSource } from "../../../shared/source.js";
+import { Table } from "../../../shared/table.js";
 
 const HOURS = { "1 hour": 1, "1 day": 24, "7 days": 168, "30 days": 720, "1 year": 8760 };
 
 export function Invites({ id, isOwner }: { id: string; isOwner: boolean }) {
   const path = route`spaces/${id}/invites`;
   const { run, outcome } = useAction();
-  const [made, setMade] = useState<Invite>();
+  const [made, setMade] = useState<SpaceInvite>();
   const invite = ({ role = "", hours = "" }) =>
     run(async () => {
-      setMade(await post<Invite>(path, { role, expires_in_seconds: Number(hours) * 3600 }));
+      setMade(await post<SpaceInvite>(path, { role, expires_in_seconds: Number(hours) * 3600 }));
       return "";
     });
   const revoke = (invite: string) =>
@@ -38,7 +32,7 @@ export function Invites({ id, isOwner }: { id: string; isOwner: boolean }) {
     <Panel
       title="Invites of this node"
       about="An invite gives its role to the first who joins with it, while this node is running. A new member reads all history."
-      source={useSource<Invite[]>(path)}
+      source={useSource<SpaceInvite[]>(path)}
     >
       {(invites) => (
         <>

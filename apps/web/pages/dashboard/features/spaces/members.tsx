@@ -2,22 +2,16 @@
 
 import { useState } from "preact/hooks";
 
-import { remove, route } from "../../api.js";
-import { shortId } from "../../format.js";
+import { remove, route } from "../../../shared/api.js";
+import { Confirm, RowButton } from "../../../shared/confirm.js";
+import { shortId } from "../../../shared/format.js";
+import { Mark } from "../../../shared/marks.js";
+import type { SpaceParticipant, SpacePeople } from "../../../shared/openapi.js";
+import { Panel } from "../../../shared/panel.js";
+import type { Source } from "../../../shared/source.js";
+import { Table } from "../../../shared/table.js";
 import { NodeLink, useMesh } from "../../mesh/context.js";
-import { Confirm, RowButton } from "../../parts/confirm.js";
-import { Mark } from "../../parts/marks.js";
-import { Panel } from "../../parts/panel.js";
-import { Table } from "../../parts/table.js";
-import type { Source } from "../../source.js";
-import {
-  Named,
-  type Participant,
-  type SpacePeople,
-  Who,
-  isAdmin,
-  isPerson,
-} from "./participants.js";
+import { Named, Who, isAdmin, isPerson } from "./participants.js";
 
 interface Props {
   id: string;
@@ -25,7 +19,7 @@ interface Props {
   source: Source<SpacePeople>;
 }
 
-function nameOf(one: Participant) {
+function nameOf(one: SpaceParticipant) {
   if (!one.person || isPerson(one)) return <Who is={one} />;
   return (
     <span class="hop">
@@ -41,9 +35,9 @@ function nameOf(one: Participant) {
 }
 
 export function Members({ id, ownRole, source }: Props) {
-  const [chosen, choose] = useState<Participant>();
+  const [chosen, choose] = useState<SpaceParticipant>();
   const self = useMesh().value?.peer;
-  const button = (one: Participant, all: Participant[]) => {
+  const button = (one: SpaceParticipant, all: SpaceParticipant[]) => {
     if (one.peer === self) return <Mark tone="accent">this node</Mark>;
     // A person removes their own nodes on the People page, from all spaces at once.
     const isOwn = one.name && one.person === all.find(({ peer }) => peer === self)?.person;

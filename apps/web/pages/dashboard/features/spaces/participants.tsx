@@ -3,30 +3,16 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 
-import { route } from "../../api.js";
-import { type Maybe, shortId } from "../../format.js";
+import { route } from "../../../shared/api.js";
+import { type Maybe, shortId } from "../../../shared/format.js";
+import type { SpaceParticipant } from "../../../shared/openapi.js";
 import { NodeLink } from "../../mesh/context.js";
 
-export interface Participant {
-  peer: string;
-  role: Maybe<string>;
-  /** The person whose node this is, or who this is if it equals `peer`. */
-  person: Maybe<string>;
-  person_name: Maybe<string>;
-  /** The node's name, if that person has confirmed the node. */
-  name: Maybe<string>;
-}
-
-export interface SpacePeople {
-  access: string;
-  people: Participant[];
-}
-
-export const Participants = createContext<Participant[]>([]);
+export const Participants = createContext<SpaceParticipant[]>([]);
 
 export const isAdmin = (role: Maybe<string>) => role === "admin" || role === "owner";
 
-export const isPerson = ({ peer, person }: Participant) => peer === person;
+export const isPerson = ({ peer, person }: SpaceParticipant) => peer === person;
 
 /** A name with its id, since anybody can choose any name. `bdi` contains its writing direction. */
 export const Named = ({ name, id }: { name: Maybe<string>; id: string }) => (
@@ -39,7 +25,7 @@ export const Named = ({ name, id }: { name: Maybe<string>; id: string }) => (
 );
 
 /** Names a person or a node. A node gets a person's name only if they have confirmed it. */
-export function Who({ is }: { is: Participant }) {
+export function Who({ is }: { is: SpaceParticipant }) {
   if (isPerson(is)) return <Named name={is.person_name} id={is.peer} />;
   if (!is.name || !is.person_name) return <NodeLink peer={is.peer} />;
   return (

@@ -1,0 +1,78 @@
+// What an account has paid and received, as the node lists it, below the payments still under way.
+
+import { sleep } from "../../src/util.js";
+import { get } from "../shared/api.js";
+import { coins, shortHash } from "../shared/format.js";
+import { useLoaded, usePages } from "../shared/loading.js";
+import type { LedgerChange, LedgerKind, LedgerStatement } from "../shared/openapi.js";
+import { Card } from "../shared/panel.js";
+import { When } from "../shared/time.js";
+import { Progress, type Purse } from "./send.js";
+
+const KINDS: Record<Exclude<LedgerKind, "payment">, string> = {
+  fee: "Fee",
+  escrow: "Escrow",
+  stake: "Stake",
+  issue: "Issued",
+  burn: "Destroyed",
+};
+
+/** Returns this browser's payments that have no outcome yet, and its last one if that failed. */
+async function loadUnpaid({ account, ledger }: Purse) {
+  const own = (await ledger.payments.sent()).filter(({ from }) => from === account.address);
+  // A stored outcome is there at once.
+  const outcomes = await Promise.all(
+    own.map(({ outcome }) => Promise.race([outcome, sleep(0).then(() => undefined)])),
+  );
+  return own.filter((sent, index) => {
+    const status = outcomes[index]?.status;
+    return !status || (status !== "final" && sent === own.at(-1));
+  });
+}
+
+function Change({ change, purse }: { change: LedgerChange; purse: Purse }) {
+  const { kind, from, to, amount_text, token, time_ms } = change;
+  const isOut = kind !== "issue" && from === purse.account.address;
+  const other = isOut ? to : from;
+  const name = purse.wallet.accounts.find(({ address }) => address === other)?.name;
+  const party = `${isOut ? "To" : "From"} ${name ?? shortHash(other)}`;
+  const isToSelf = from === to && kind !== "issue" && kind !== "burn";
+  return (
+    <div class="account change">
+      <div title={other}>
+        {kind === "payment" ? party : KINDS[kind]}
+        <small>
+          <When time={time_ms} />
+        </small>
+      </div>
+      <b class={isOut ? "out" : "in"}>
+        {!isToSelf && (isOut ? "−" : "+")}
+        {coins(amount_text, token)}
+      </b>
+    </div>
+  );
+}
+
+export function History({ purse }: { purse: Purse }) {
+  const path = `${purse.ledger.path}/accounts/${purse.account.address}/statement`;
+  const unpaid = useLoaded(() => loadUnpaid(purse)).value;
+  const { rows, foot } = usePages(async (before) => {
+    const { changes, next } = await get<LedgerStatement>(
+      before ? `${path}?before=${before}` : path,
+    );
+    return { rows: changes, next };
+  }, "This node knows of no payments.");
+  return (
+    <>
+      {unpaid?.map((sent) => (
+        <Progress key={sent.id} sent={sent} />
+      ))}
+      <Card title="History">
+        {rows.map((change) => (
+          <Change change={change} purse={purse} />
+        ))}
+        {foot}
+      </Card>
+    </>
+  );
+}
