@@ -120,7 +120,8 @@ function showStatus() {
 
 async function enter() {
   find("#join").hidden = Boolean(me);
-  find("main").hidden = !me;
+  find("main").hidden = false;
+  find("main").classList.toggle("looking", !me);
   if (!me) return;
   here.set(me);
   showStatus();

@@ -3,6 +3,7 @@
 
 import { connect, until } from "/_aether/client.js";
 import { encode, read, send } from "./contract.js";
+import { addSample, testWallet } from "./testnet.js";
 
 const node = await connect({ wants: { space: "tickets", chain: "evm", blobs: true } });
 await until(node.online, Boolean);
@@ -21,8 +22,13 @@ const find = (selector, within = document) =>
 /** @param {string} text */
 const say = (text) => (find("#status").textContent = text);
 
+const extension = Reflect.get(window, "ethereum");
+const wallet = extension ?? testWallet(evm, find("#wallet"));
+find("#wallet").hidden = Boolean(extension);
+
 /** @type {(form: HTMLFormElement, action: (form: HTMLFormElement) => Promise<unknown>) => void} */
 function onSubmit(form, action) {
+  form.inert = !wallet;
   form.onsubmit = async (event) => {
     event.preventDefault();
     form.inert = true;
@@ -42,13 +48,15 @@ function onSubmit(form, action) {
 /** @type {(contract: string, title: string, poster: string) => void} */
 function addCard(contract, title, poster) {
   const card = find("article", document.importNode(find("template").content, true));
-  find("img", card).src = node.blobs.url(poster);
+  if (poster) find("img", card).src = node.blobs.url(poster);
   find("h2", card).textContent = title;
   onSubmit(find(".take", card), async (form) => {
-    const { from = "" } = await send(evm, encode("take()"), contract);
+    const { from = "" } = await send(evm, wallet, encode("take()"), contract);
     await names.put(from, form.who.value);
   });
-  onSubmit(find(".give", card), ({ to }) => send(evm, encode("give(address)", to.value), contract));
+  onSubmit(find(".give", card), ({ to }) =>
+    send(evm, wallet, encode("give(address)", to.value), contract),
+  );
   cards.set(contract, card);
   find("main").prepend(card);
 }
@@ -70,7 +78,7 @@ const refresh = () => Promise.allSettled([...cards].map(showGuests));
 
 onSubmit(find("#host"), async (form) => {
   const poster = await node.blobs.add(form.poster.files[0]);
-  const { contractAddress = "" } = await send(evm, encode("constructor", form.seats.value));
+  const { contractAddress = "" } = await send(evm, wallet, encode("constructor", form.seats.value));
   await events.put(contractAddress, { title: form.what.value, poster });
 });
 events.watch((all) => {
@@ -81,3 +89,4 @@ events.watch((all) => {
 names.watch(refresh);
 setInterval(refresh, 1000);
 node.online.watch((isOnline) => say(isOnline ? "" : "Offline: the guest lists may be old."));
+await addSample(node, evm, encode("constructor", "20")).catch((error) => say(error.message));

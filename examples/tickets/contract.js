@@ -2,6 +2,8 @@
 // `npm run build` in apps/web compiles Tickets.json.
 
 /** @typedef {import("aether-mesh").EvmChain} Evm */
+/** @typedef {Pick<Evm, "request">} Wallet As in EIP-1193. */
+/** @typedef {Record<string, string>} Receipt */
 
 const { code, selectors } = await (await fetch("Tickets.json")).json();
 
@@ -18,11 +20,9 @@ export async function read({ request }, to, method) {
   return `${await request({ method: "eth_call", params })}`.slice(2).match(/.{64}/g) ?? [];
 }
 
-/** @type {(evm: Evm, data: string, to?: string) => Promise<Record<string, string>>} */
-export async function send({ chain, request }, data, to) {
-  const wallet = Reflect.get(window, "ethereum");
-  if (!wallet) throw new Error("This needs an Ethereum wallet in the browser, such as MetaMask.");
-  const [from] = await wallet.request({ method: "eth_requestAccounts" });
+/** @type {(evm: Evm, wallet: Wallet, data: string, to?: string) => Promise<Receipt>} */
+export async function send({ chain, request }, wallet, data, to) {
+  const [from] = /** @type {string[]} */ (await wallet.request({ method: "eth_requestAccounts" }));
   const chainId = `0x${chain.id.toString(16)}`;
   if ((await wallet.request({ method: "eth_chainId" })) !== chainId) {
     const { name: chainName, nativeCurrency } = chain;
@@ -35,7 +35,7 @@ export async function send({ chain, request }, data, to) {
   const hash = await wallet.request({ method: "eth_sendTransaction", params });
   for (let tries = 0; tries < 240; tries++) {
     const asked = request({ method: "eth_getTransactionReceipt", params: [hash] });
-    const receipt = /** @type {Record<string, string> | null} */ (await asked.catch(() => null));
+    const receipt = /** @type {Receipt | null} */ (await asked.catch(() => null));
     if (receipt?.status === "0x1") return receipt;
     if (receipt) throw new Error("The contract refused the transaction.");
     await new Promise((resolve) => setTimeout(resolve, 250));

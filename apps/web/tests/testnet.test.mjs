@@ -128,11 +128,12 @@ async function flat(browser, { dir, nodes }) {
     await open(browser, at(nodes[0], "flat"), hasForm),
     await open(browser, at(nodes[1], "flat"), hasForm),
   ];
+  for (const text of ["Coffee", "move in there too"]) await untilShown(ben, text);
   await submit(ben, "#join", { who: "Ben" });
   await submit(ben, "#add-item", { text: MARKUP });
   await submit(ada, "#join", { who: "Ada" });
   await untilShown(ada, MARKUP);
-  await click(ada, "#items button");
+  await click(ada, "#items li:last-child button");
   await choose(await wallet(ada, "Choose where"), "carol");
   await aether("testnet", "--dir", dir, "kill", "2");
   for (const text of ["Oat milk", "Lemons"]) await submit(ben, "#add-item", { text });
@@ -158,9 +159,8 @@ const testAccount = (addressIndex) =>
 
 /** Opens Tickets with a wallet as in EIP-1193, which doesn't know the chain yet. */
 async function openTickets(browser, node, account) {
-  const page = await open(browser, at(node, "tickets"), () =>
-    Boolean(document.forms.host.onsubmit),
-  );
+  const page = await browser.newPage();
+  page.setDefaultTimeout(60_000);
   let network = { chainId: "0x1" };
   await page.exposeFunction("askWallet", ({ method, params: [first] = [] }) => {
     if (method === "eth_requestAccounts") return [account.address];
@@ -169,8 +169,32 @@ async function openTickets(browser, node, account) {
     const signer = createWalletClient({ account, transport: http(network.rpcUrls[0]) });
     return signer.sendTransaction({ to: first.to, data: first.data, chain: null });
   });
-  await page.evaluate(() => (window.ethereum = { request: window.askWallet }));
+  await page.evaluateOnNewDocument(() => (window.ethereum = { request: window.askWallet }));
+  await page.goto(at(node, "tickets"));
+  await untilShown(page, "A sample event");
   return page;
+}
+
+async function ticketsWithoutExtension(browser, { nodes }) {
+  const pages = await Promise.all(nodes.map((node) => open(browser, at(node, "tickets"), hasForm)));
+  for (const [index, page] of pages.entries()) {
+    await untilShown(page, "A sample event");
+    await submit(page, ".take", { who: `Guest ${index}` });
+    await untilShown(page, `Guest ${index}`);
+  }
+  for (const page of pages) {
+    await untilShown(page, "2 of 20 seats");
+    assert.equal((await page.$$("article")).length, 1);
+  }
+  const onOtherChain = async () => (await import("/testnet.js")).testWallet({ chain: { id: 1 } });
+  assert.equal(await pages[0].evaluate(onOtherChain), undefined);
+
+  const grants = ["space:tickets", "chain:evm", "blobs"].flatMap((grant) => ["--grant", grant]);
+  const source = join(root, "examples/tickets");
+  await aether("app", "publish", source, "--name", "own", ...grants, "--api", nodes[0].api);
+  const elsewhere = await open(browser, at(nodes[0], "own"), hasForm);
+  await untilShown(elsewhere, "you need an Ethereum wallet");
+  assert.equal(await elsewhere.$("form:not([inert])"), null);
 }
 
 async function tickets(t, browser, { nodes }) {
@@ -182,15 +206,16 @@ async function tickets(t, browser, { nodes }) {
   await canvas.screenshot({ path: poster });
   const host = await openTickets(browser, nodes[0], testAccount(0));
   const guest = await openTickets(browser, nodes[1], testAccount(1));
-  await click(host, "summary");
+  await click(host, "body > details summary");
   await (await host.$("[name=poster]")).uploadFile(poster);
   await submit(host, "#host", { what: "Jazz on the roof", seats: "3" });
+  for (const page of [host, guest]) await untilShown(page, "Jazz on the roof");
   await submit(host, ".take", { who: "Ada" });
-  await submit(guest, ".take", { who: "Ben" });
+  await submit(guest, "article:first-child .take", { who: "Ben" });
   for (const text of ["Ada", "Ben", "2 of 3 seats"]) await untilShown(guest, text);
   await eventually(() => guest.$eval("img", (image) => image.naturalWidth > 0));
   await picture(guest, "tickets");
-  await submit(guest, ".take", { who: "Ben" });
+  await submit(guest, "article:first-child .take", { who: "Ben" });
   await untilShown(guest, "you have a ticket already");
   const friend = testAccount(2).address.toLowerCase();
   await click(guest, "article summary");
@@ -201,7 +226,8 @@ async function tickets(t, browser, { nodes }) {
   await node.space("tickets").map("names").put(friend, MARKUP);
   await untilShown(guest, MARKUP);
   const { chain, transport } = await node.chain("evm");
-  const [address] = (await node.space("tickets").map("events").entries()).keys();
+  const events = await node.space("tickets").map("events").entries();
+  const [address] = [...events].find(([, { title }]) => title === "Jazz on the roof");
   const take = { address, abi: parseAbi(["function take()"]), functionName: "take" };
   const signer = (index) => createWalletClient({ chain, transport, account: testAccount(index) });
   const hash = await signer(3).writeContract(take);
@@ -246,6 +272,9 @@ test("on a testnet", async (t) => {
   const testnet = JSON.parse(await aether("testnet", "--dir", dir, ...up));
   await t.test("the guide", async (t) => firstDapp(t, await launch(t), testnet));
   await t.test("Flat", async (t) => flat(await launch(t), testnet));
+  await t.test("Tickets without an extension", async (t) =>
+    ticketsWithoutExtension(await launch(t), testnet),
+  );
   await t.test("Tickets, and viem", async (t) => tickets(t, await launch(t), testnet));
   await t.test("the template", async (t) => template(await launch(t), testnet));
   await t.test("a service", async (t) => {
