@@ -97,8 +97,8 @@ test("at one node", async (t) => {
     first.close();
     const { space } = await tab({ name: "other" });
     wire.set("silent");
-    t.mock.timers.enable({ apis: ["setTimeout"] });
     assert.equal((await openDocument(space, name, { text: "" })).doc().text, "kept");
+    t.mock.timers.enable({ apis: ["setTimeout"] });
     const opening = openDocument(space, "never seen", { text: "" });
     await new Promise(setImmediate);
     t.mock.timers.tick(10_000);

@@ -13,7 +13,7 @@ import WebSocket from "ws";
 
 import { documentStatus, flushDocument, openDocument, resetDocument } from "../dist/documents.js";
 import { memoryStorage } from "../dist/index.js";
-import { backUp, OlderNode, openNotes, startSpace, untilCurrent } from "./documents-support.mjs";
+import { backUp, OlderNode, openNotes, startSpace } from "./documents-support.mjs";
 import { eventually, folder, publish } from "./support.mjs";
 
 test("pages and the API edit one text, at two nodes", async (t) => {
@@ -236,7 +236,6 @@ test("a deleted document leaves open and closed pages, and its name is free", as
     ["a++", {}],
   ]) {
     const page = await openNotes(t, node, options);
-    await untilCurrent(page.notes);
     assert.equal(page.notes.doc().text, before);
     page.type("+");
     await flushDocument(page.notes);

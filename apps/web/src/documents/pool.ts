@@ -2,6 +2,7 @@
 // their unsent changes go to the node. Each has one replica, since all write in the same lanes.
 
 import { type Live, when } from "../live.js";
+import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from "../silence.js";
 import { within } from "../util.js";
 import type { Address } from "./address.js";
 import { takeLeftovers } from "./leftovers.js";
@@ -85,6 +86,12 @@ export class Pool {
       await link.catchUp();
     }
     if (this.#leased && link.status.get().isCurrent) await within(LEASE_MS, this.#leased);
+  }
+
+  /** Gives a healthy link a moment to bring a stored copy up to date. */
+  async refresh(link: Link): Promise<void> {
+    if (this.seat.space.context.routes.isSilent?.get()) return;
+    await within(globalThis.document ? MIN_PATIENCE_MS : MAX_PATIENCE_MS, link.catchUp());
   }
 
   /** Waits until the edits of these documents, or of all, are stored. */

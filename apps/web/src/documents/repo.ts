@@ -83,7 +83,7 @@ export class SpaceRepo extends Repo {
     const address = addressOfName(this.#adapter.seat.space.grant.id, name, initial);
     const { handle, link } = this.#open(address);
     await link.loaded;
-    if (!link.replica.store.isKnown) await this.#pool.catchUp(link);
+    await (link.replica.store.isKnown ? this.#pool.refresh(link) : this.#pool.catchUp(link));
     if (added) link.replica.addFields(added);
     handle.doneLoading();
     return handle as DocHandle<T & Added>;
