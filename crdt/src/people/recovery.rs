@@ -1,6 +1,6 @@
 //! What the words do when devices are lost: removing one, and recovering without any.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use aether_core::{PublicKey, SecretKey};
 use aether_mesh::{
@@ -26,6 +26,8 @@ use crate::{
 
 /// Number of nodes that are asked for a person at a time.
 const MAX_ASKING: usize = 32;
+/// How long one of them may hold up the next round. A lost device may still be listed as a member.
+const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What a removal or a recovery did in one of the person's spaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,7 +184,10 @@ impl People {
         let exchange = &Request::Exchange(Profile::new(card));
         loop {
             let asking = stream::iter(self.online().await?).map(|node| async move {
-                self.call(node, &Request::Knows(alias(&person, &node))).await?;
+                let knows = Request::Knows(alias(&person, &node));
+                timeout(ASK_TIMEOUT, self.call(node, &knows))
+                    .await
+                    .map_err(|_| PeopleError::UnknownPerson)??;
                 self.call(node, exchange).await
             });
             let mut replies = asking.buffer_unordered(MAX_ASKING);

@@ -222,6 +222,8 @@ impl Devices {
         // The last release can neither wait nor take files.
         let current = self.awake.iter().filter(|one| self.is_current(**one)).count();
         if waits && self.is_current(device) && current > 1 {
+            // A person's device waits for its keeper.
+            self.wake_keeper()?;
             let api = self.machines[device].api;
             until(|| api.get(&format!("{SPACE}/wait?timeout_seconds=5"))).context(Rule::STUCK)?;
             self.promises.on_wait(device);
