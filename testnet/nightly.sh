@@ -32,7 +32,8 @@
 #   evm       Ethereum's tools under faults and through a balancer, 10,000 transactions beside anvil,
 #             hostile blocks, a large genesis, ten million transactions, and the program without the chain
 #   web       10,000 histories through three edges; real web applications, bare and behind edges;
-#             edges that restart in turn under load, or have a wrong clock or a full disk
+#             edges that restart in turn under load, or have a wrong clock or a full disk;
+#             200 histories of three people's editors in a browser
 #   tour      all of the tour, with 5, 25 and 50 nodes
 #   manual    the examples of all pages
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most

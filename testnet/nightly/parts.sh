@@ -107,6 +107,7 @@ part_evm() {
 }
 
 part_web() {
+    full editors AETHER_SEEDS=1..200 apps/web/tests/run.sh tests/documents-histories.test.mjs
     check histories AETHER_HISTORIES="$(size 10000 400)" \
         tests -p aether-cdn --all-features --test it -- histories::
     check applications apps/cdn/tests/applications/run.sh "$(size all flask)"

@@ -24,4 +24,6 @@ fi
 npm run --silent check
 
 (($#)) || set -- tests/*.test.mjs
-node --test --test-concurrency 2 --test-timeout 600000 --test-reporter spec "$@"
+minutes=10
+[[ -z ${AETHER_SEEDS-} ]] || minutes=120
+node --test --test-concurrency 2 --test-timeout $((minutes * 60000)) --test-reporter spec "$@"
