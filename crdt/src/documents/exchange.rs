@@ -62,7 +62,7 @@ impl Document {
         self.run_durably(submit).await??
     }
 
-    /// Like [`submit`](Self::submit), for a lane that never ends. The changes are the lane's user's.
+    /// Like [`submit`](Self::submit), for a lane that never ends. Its user is the author.
     ///
     /// # Errors
     /// A change is invalid, or the changes can't be stored.

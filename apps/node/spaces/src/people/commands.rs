@@ -178,9 +178,7 @@ fn print_reports(common: &Common, done: &str, reports: &[SpaceReport]) -> anyhow
     for SpaceReport { name, problem, admitted, .. } in reports {
         output::line(&sanitize(&format!("{name}: {}", problem.as_deref().unwrap_or(done))))?;
         if !admitted.is_empty() {
-            output::note(
-                "Devices that are now removed let these in. If you didn't, `aether space expel` them:",
-            );
+            output::note("Removed devices let these in. If you didn't, `aether space expel` them:");
             output::note(&members::table(admitted));
         }
     }
