@@ -110,6 +110,7 @@ async function firstDapp(t, browser, testnet) {
   await untilShown(me, "Written offline");
 
   await guide.next(2);
+  await untilShown(friend, "A new version");
   for (const page of [me, friend]) await page.reload();
   await choose(await wallet(friend, "Take tips"), "bob");
   const popup = await wallet(me, "Tip …");
