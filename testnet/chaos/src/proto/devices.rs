@@ -244,7 +244,7 @@ mod tests {
                         (away.insert(device) && away.len() < plan.devices) || !waits
                     }
                     Step::Compact => !away.contains(&FOUNDER),
-                    Step::Meet => {
+                    Step::Meet | Step::Relay | Step::Recover => {
                         away.clear();
                         true
                     }
