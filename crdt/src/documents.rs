@@ -30,6 +30,8 @@ mod names;
 mod open_document;
 pub mod proto;
 #[cfg(feature = "net")]
+mod receipts;
+#[cfg(feature = "net")]
 mod replace_text;
 #[cfg(feature = "net")]
 mod synced;

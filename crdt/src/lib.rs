@@ -114,8 +114,8 @@ pub use self::{
     },
     log::proto::space::{Mode, Role},
     maps::{
-        AsKey, Author, Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch,
-        WriteError,
+        AsKey, Author, Changed, Counter, Key, LookupError, Map, MapBatch, OwnFeeds, RecentWrites,
+        Register, Set, Watch, WriteError,
     },
     partitioned::{
         CopyState, ParseCursorError, PartitionCopy, PartitionError, PartitionMember,

@@ -7,6 +7,7 @@ mod counter;
 mod key;
 mod map;
 mod name;
+mod recent;
 mod register;
 mod set;
 mod watch;
@@ -20,6 +21,7 @@ pub use self::{
     counter::Counter,
     key::{AsKey, Key},
     map::{Map, MapBatch},
+    recent::{OwnFeeds, RecentWrites},
     register::Register,
     set::Set,
     watch::{Changed, Watch},

@@ -7,6 +7,7 @@ use super::{
     names::blocking,
     open_document::OpenDocument,
     proto::{ActorId, ChangeHash, body::Committed, state::Origin},
+    receipts::Issuer,
     task::Command,
 };
 use crate::{
@@ -23,6 +24,9 @@ pub struct ChangeBatch {
     /// The whole document as Automerge saves it, in place of the changes. Only the first batch of a
     /// subscription that [allows it](ChangeBatches::or_snapshot) may have one.
     pub snapshot: Option<Vec<u8>>,
+    /// Receipts for the changes that this node has signed, if the subscription
+    /// [asks for them](ChangeBatches::with_receipts).
+    pub receipts: Vec<Vec<u8>>,
     /// The document's version on this node.
     pub version: Vec<ChangeHash>,
 }
@@ -37,6 +41,7 @@ pub struct ChangeBatches {
     /// The last entry that the previous batch covers, if there was a batch.
     at: Option<Position>,
     allows_snapshot: bool,
+    issuer: Option<Issuer>,
 }
 
 impl Document {
@@ -128,6 +133,7 @@ impl Document {
             version,
             at: None,
             allows_snapshot: false,
+            issuer: None,
         })
     }
 }
@@ -137,6 +143,14 @@ impl ChangeBatches {
     #[must_use]
     pub const fn or_snapshot(mut self) -> Self {
         self.allows_snapshot = true;
+        self
+    }
+
+    /// Adds receipts for [`Document::take_back`] to each batch. For that, the first batch with
+    /// changes reads the whole history.
+    #[must_use]
+    pub fn with_receipts(mut self) -> Self {
+        self.issuer = Some(Issuer::default());
         self
     }
 
@@ -157,7 +171,8 @@ impl ChangeBatches {
             let (batch, at) = self.document.run_durably(read).await??;
             if self.at.replace(at).is_none() || batch.version != self.version {
                 self.version.clone_from(&batch.version);
-                return Ok(batch);
+                let Some(issuer) = &mut self.issuer else { return Ok(batch) };
+                return Ok(issuer.complete(&self.document, batch).await?);
             }
         }
     }

@@ -72,6 +72,9 @@ pub enum LaneError {
     /// The lane is another user's or another node's.
     #[error("this is not a lane of this user: write the changes again in one that is")]
     Foreign,
+    /// A returned change is not one that this node gave a receipt for.
+    #[error("no receipt of this node proves these changes: their authors must send them")]
+    Unproven,
     /// A change is invalid. The changes before it were written.
     #[error("change {index} was refused")]
     Refused {

@@ -339,8 +339,12 @@ impl OpenDocument {
         may_be_snapshot: bool,
     ) -> Result<(ChangeBatch, Position), DocumentError> {
         self.catch_up(self.now)?;
-        let mut batch =
-            ChangeBatch { changes: Vec::new(), snapshot: None, version: self.version()? };
+        let mut batch = ChangeBatch {
+            changes: Vec::new(),
+            snapshot: None,
+            receipts: Vec::new(),
+            version: self.version()?,
+        };
         let body = self.state.body().ok_or(DocumentError::Broken)?;
         if may_be_snapshot {
             batch.snapshot = body.snapshot_for(since).map_err(|_| DocumentError::Broken)?;

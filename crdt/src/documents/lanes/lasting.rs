@@ -35,6 +35,10 @@ fn hash_user(guest: Option<&str>) -> Hash {
 }
 
 impl LastingLane {
+    pub(in crate::documents) fn of(node: &PublicKey, suffix: &[u8], guest: Option<&str>) -> Self {
+        Self { bytes: [&node.as_bytes()[..], suffix].concat(), guest: guest.map(str::to_owned) }
+    }
+
     /// Returns the start of a user's free lanes, which need no lease. Any eight bytes complete one.
     pub fn free_prefix(node: &PublicKey, guest: Option<&str>) -> Vec<u8> {
         [node.as_bytes(), &hash_user(guest).as_bytes()[..8]].concat()

@@ -470,6 +470,7 @@ impl<R: Rows> EntryStore<R> {
         headers: &[&Checked<Header>],
     ) -> Result<(), R::Error> {
         let Some(evidence) = self.at(local).feed.evidence() else { return Ok(()) };
+        self.private.has_new_evidence = self.private.identity.is_some();
         for hash in evidence.pair() {
             let row = layout::witness(local, &hash);
             let kept = Tip { number: evidence.number(), hash };
@@ -529,6 +530,16 @@ pub fn entry<B: Base>(rows: &B, local: u32, tip: Tip) -> Result<Option<Entry>, B
     let payload = Payload::decode(payload).expect("rows written by this store are well-formed");
     let entry = Entry::new(header, payload).expect("rows written by this store are well-formed");
     private::with_plaintext(rows, position, entry).map(Some)
+}
+
+/// Reads the header of a retained entry.
+#[cfg(feature = "net")]
+pub(crate) fn header<B: Base>(
+    rows: &B,
+    local: u32,
+    tip: Tip,
+) -> Result<Option<Checked<Header>>, B::Error> {
+    Ok(rows.get(&layout::header(local, tip))?.map(|value| restore(layout::read_header(&value).1)))
 }
 
 /// Whether an entry is retained, with or without its payload.

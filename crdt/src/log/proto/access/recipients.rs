@@ -105,10 +105,12 @@ impl Access {
         !pending.any(|of| of.pin.feed == feed && self.is_about(of.removal, feed, authority))
     }
 
-    /// Whether each of these removals is held, or was revoked by an owner's removal that is held.
-    pub(crate) fn meets(&self, grounds: &Grounds) -> bool {
+    /// Whether each of these removals is held, is excused, or was revoked by an owner's removal
+    /// that is held.
+    pub(crate) fn meets(&self, grounds: &Grounds, is_excused: impl Fn(&EntryId) -> bool) -> bool {
         grounds.0.iter().all(|(removal, authority)| {
             self.ops.contains_key(removal)
+                || is_excused(removal)
                 || matches!(
                     self.standing(removal.feed, *authority),
                     FeedStatus::Pinned(_) | FeedStatus::Void(Void::Removed { .. })

@@ -8,7 +8,8 @@
 //! | 43, 8 | key id (32) | a key (64) that waits for the removals in its grounds |
 //! | 43, 9 | key id (32) | nothing: the key has opened an entry |
 //!
-//! A key stays when the entry that brought it is revoked.
+//! A key stays when the entry that brought it is revoked. One that waits only for removals which a
+//! fork may have evicted has both rows: it opens entries, but isn't passed on.
 
 use std::mem;
 
@@ -19,7 +20,7 @@ use crate::log::proto::{
     access::Access,
     change,
     entry::{ContentKey, Entry, Grounds, KeyRecord},
-    id::{Position, SpaceId},
+    id::{EntryId, Position, SpaceId},
     rows::{Base, Rows, prefix_end, scan_prefix},
 };
 
@@ -128,19 +129,36 @@ impl<R: Rows> EntryStore<R> {
     /// Starts to use the new keys whose grounds are met, or with `all`, any such key that waits.
     pub(crate) fn activate_keys(&mut self, access: &Access, all: bool) -> Result<(), R::Error> {
         let mut keys = mem::take(&mut self.private.arrived);
-        if all {
+        if mem::take(&mut self.private.has_new_evidence) || all {
             keys = scan_prefix(&self.rows, &WAITING)
                 .map(|row| Ok(read_key(&row?.1)))
                 .collect::<Result<_, R::Error>>()?;
         }
         for key in keys {
-            if access.meets(&self.grounds(&key.grounds())?) {
+            let grounds = self.grounds(&key.grounds())?;
+            if access.meets(&grounds, |_| false) {
                 self.rows.delete(&row(WAITING, &key.id()))?;
-                self.put_unshared(&key)?;
-                self.retry_locked();
+            } else if !access.meets(&grounds, |removal| self.may_be_evicted(removal))
+                || self.key(&key.id())?.is_some()
+            {
+                continue;
             }
+            self.put_unshared(&key)?;
+            self.retry_locked();
         }
         Ok(())
+    }
+
+    fn may_be_evicted(&self, entry: &EntryId) -> bool {
+        self.evidence(&entry.feed).is_some_and(|evidence| evidence.excuses(entry.number))
+    }
+
+    /// Whether this node passes a key on. It must have had each removal of the key's grounds.
+    pub(crate) fn may_share(&self, key: &ContentKey, access: &Access) -> Result<bool, R::Error> {
+        if !self.is_used(key)? || self.rows.get(&row(WAITING, &key.id()))?.is_some() {
+            return Ok(false);
+        }
+        Ok(access.meets(&self.grounds(&key.grounds())?, |removal| self.may_be_evicted(removal)))
     }
 
     /// Returns the grounds of a key that has arrived.
@@ -150,7 +168,7 @@ impl<R: Rows> EntryStore<R> {
     }
 
     /// Whether a key has opened an entry. Others aren't worth passing on.
-    pub(crate) fn is_used(&self, key: &ContentKey) -> Result<bool, R::Error> {
+    fn is_used(&self, key: &ContentKey) -> Result<bool, R::Error> {
         Ok(self.rows.get(&row(USED, &key.id()))?.is_some())
     }
 

@@ -45,6 +45,8 @@ pub(super) struct Private {
     pub(super) has_unshared_keys: bool,
     /// The keys whose grounds haven't been checked yet.
     pub(super) arrived: Vec<ContentKey>,
+    /// Whether a fork was found since the waiting keys were checked.
+    pub(super) has_new_evidence: bool,
     /// The number of locked entries, by local feed.
     locked: BTreeMap<u32, u64>,
     /// The position from which locked entries have yet to be tried with the latest keys.

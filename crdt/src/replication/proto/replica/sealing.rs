@@ -159,11 +159,6 @@ impl<B: Base> Replica<B> {
         Ok(short)
     }
 
-    /// Whether this node passes a key on.
-    fn may_share(&self, key: &ContentKey) -> Result<bool, B::Error> {
-        Ok(self.store.is_used(key)? && self.access.meets(&self.store.grounds(&key.grounds())?))
-    }
-
     fn missing_records(&mut self, key: &ContentKey) -> Result<Vec<KeyRecord>, B::Error> {
         let audience = self.audience();
         let mut records = Vec::new();
@@ -208,7 +203,7 @@ impl<B: Base> Replica<B> {
         }
         let mut records = Vec::new();
         for key in self.store.keys(None).collect::<Result<Vec<_>, _>>()? {
-            if self.may_share(&key)? {
+            if self.store.may_share(&key, &self.access)? {
                 records.extend(self.store.missing_record(&self.space, &key, member)?);
             }
         }
@@ -250,7 +245,7 @@ impl<B: Base> Replica<B> {
         self.sealing.pass = keys.get(count - 1).map(|last| (now, Some(last.id())));
         let mut records = Vec::new();
         for key in &keys {
-            if self.may_share(key)? {
+            if self.store.may_share(key, &self.access)? {
                 records.extend(self.missing_records(key)?);
             }
         }

@@ -164,6 +164,29 @@ fn a_replayed_record_doesnt_make_a_lagging_member_pass_the_key_on() {
 }
 
 #[test]
+fn a_member_that_knows_a_fork_but_not_the_removal_above_it_reads_and_passes_nothing_on() {
+    let mut network = network();
+    assert!(network.devices[ADMIN].put_secret(2));
+    let earlier = snapshot(&mut network, ADMIN);
+    assert!(network.devices[ADMIN].put_secret(3));
+    network.meet(ADMIN, PHONE);
+    roll_back(&mut network, ADMIN, earlier);
+    assert!(network.devices[ADMIN].put_secret(4));
+    let fork = network.devices[ADMIN].entries();
+    offer(&mut network.devices[PHONE], &fork);
+
+    network.change(ADMIN, FRIEND, Change::Remove);
+    network.meet(ADMIN, OWNER);
+    assert!(network.devices[OWNER].put_secret(1));
+    let mut entries = network.devices[OWNER].entries();
+    entries.retain(|entry| entry.header().author() == KEYS[OWNER].public());
+    offer(&mut network.devices[PHONE], &entries);
+    network.meet(FRIEND, PHONE);
+    assert!(network.devices[PHONE].reads(1));
+    assert!(!opens(&network, FRIEND, 1));
+}
+
+#[test]
 fn a_grant_by_an_admin_whose_removal_is_pending_gets_no_key() {
     let mut network = network();
     assert!(network.devices[ADMIN].put_secret(2));
