@@ -61,6 +61,9 @@ pub(super) struct LaneChanges {
     lane: Option<String>,
     /// The pass of a leased lasting lane.
     pass: Option<String>,
+    /// In place of a lane: the receipts for changes that this node has lost, as by a restore. The
+    /// changes keep their authors.
+    receipts: Option<Vec<String>>,
     /// Uncompressed Automerge changes in base64, each after its dependencies.
     changes: Vec<String>,
 }
@@ -70,6 +73,9 @@ pub(super) struct LaneChanges {
 pub(super) struct ChangesEvent {
     /// Automerge changes in base64, each after its dependencies.
     changes: Vec<String>,
+    /// Receipts in base64, with which any writer can return these changes if the node loses them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipts: Option<Vec<String>>,
     /// In place of changes: the next part of the saved document, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     snapshot: Option<String>,
@@ -105,6 +111,8 @@ pub(super) struct SinceQuery {
     since: Option<String>,
     #[serde(default)]
     snapshot: bool,
+    #[serde(default)]
+    receipts: bool,
 }
 
 /// Leases a lane, in which an editor with its own Automerge writes to the documents of a space.
@@ -165,7 +173,7 @@ pub(super) async fn submit(
     Path((space, name)): Path<(String, String)>,
     Query(TemplateQuery { template }): Query<TemplateQuery>,
     caller: Caller,
-    Json(LaneChanges { holder, lane, pass, changes }): Json<LaneChanges>,
+    Json(LaneChanges { holder, lane, pass, receipts, changes }): Json<LaneChanges>,
 ) -> Result<StatusCode, Problem> {
     let template = parse_template(template.as_deref())?;
     let changes = changes.iter().map(|change| decode("change", change));
@@ -173,21 +181,26 @@ pub(super) async fn submit(
     let space = open(&api.spaces, &space).await?;
     let document = api.documents.open_from(&space, &name, &template);
     caller.introduce(&space).await;
-    match (holder, lane) {
-        (Some(holder), None) => {
+    match (holder, lane, receipts) {
+        (Some(holder), None, None) => {
             document
                 .for_guest(caller.guest())
                 .submit(&holder, changes)
                 .await
                 .map_err(lane_problem)?;
         }
-        (None, Some(lane)) => {
+        (None, Some(lane), None) => {
             let [lane, pass] = [lane, pass.unwrap_or_default()]
                 .map(|text| HEXLOWER.decode(text.as_bytes()).unwrap_or_default());
             let lane = space.lasting_lane(lane, &pass, caller.guest()).map_err(lane_problem)?;
             document.submit_in(lane, changes).await.map_err(lasting_problem)?;
         }
-        _ => return Err(invalid("expected either `holder` or `lane`".to_owned())),
+        (None, None, Some(receipts)) => {
+            let receipts = receipts.iter().map(|receipt| decode("receipt", receipt));
+            let receipts = receipts.collect::<Result<Vec<_>, _>>()?;
+            document.take_back(receipts, changes).await.map_err(lasting_problem)?;
+        }
+        _ => return Err(invalid("expected either `holder`, `lane` or `receipts`".to_owned())),
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -211,6 +224,8 @@ pub(super) async fn submit(
                 are ignored."),
         ("snapshot" = Option<bool>, Query,
             description = "Begin with the saved document, if that is smaller than the changes."),
+        ("receipts" = Option<bool>, Query,
+            description = "Add receipts for the changes that this node has signed."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = ChangesEvent),
@@ -221,7 +236,7 @@ pub(super) async fn submit(
 pub(super) async fn follow(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
-    Query(SinceQuery { template, since, snapshot }): Query<SinceQuery>,
+    Query(SinceQuery { template, since, snapshot, receipts }): Query<SinceQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let template = parse_template(template.as_deref())?;
@@ -234,6 +249,9 @@ pub(super) async fn follow(
     let mut batches = document.changes_since(since.clone()).await.map_err(read_problem)?;
     if snapshot {
         batches = batches.or_snapshot();
+    }
+    if receipts {
+        batches = batches.with_receipts();
     }
     let first = batches.next().await.map_err(change_problem)?;
     let later = stream::unfold(batches, |mut batches| async move {
@@ -286,6 +304,8 @@ fn split(batch: ChangeBatch) -> Vec<ChangesEvent> {
         bytes += change.bytes.len();
         event.changes.push(BASE64.encode(&change.bytes));
     }
+    let receipts = batch.receipts.iter().map(|receipt| BASE64.encode(receipt));
+    event.receipts = (!batch.receipts.is_empty()).then(|| receipts.collect());
     event.version = Some(hex(&batch.version));
     events.push(event);
     events
