@@ -20,6 +20,7 @@ mod origin;
 mod pins;
 mod registry;
 mod releases;
+mod rosters;
 mod routes;
 mod sharing;
 mod ticket;
@@ -106,6 +107,7 @@ impl AppsFeature {
         edge::pass_visitors_on(start, &settings, sockets.tls.clone()).await?;
         edge::take_visitors(&host, &origins, start.listeners).await?;
         following::start(&host, start.listeners).await?;
+        run_until_stop(start.listeners, rosters::keep_current(Arc::clone(&host)));
         sockets.serve(&origins, start.listeners);
         Ok(Self(host))
     }

@@ -49,10 +49,12 @@ use crate::users::Caller;
 const TAG: Tag = Tag::of_resources("spaces", "Spaces, and the maps in them.");
 
 /// The maps in which the library keeps its records, each with the command that changes them.
-const RESERVED: [(&str, &str); 5] = [
+const RESERVED: [(&str, &str); 7] = [
     ("aether authors", "aether person"),
     ("aether people", "aether person"),
     ("aether bylines", "aether app"),
+    ("aether guests", "aether app"),
+    ("aether replays", "aether app"),
     ("aether attachments", "aether attachment"),
     ("aether documents v2", "aether doc"),
 ];
@@ -491,7 +493,7 @@ pub fn open_problem(error: OpenError) -> Problem {
     Problem::new(status, error_chain(&error))
 }
 
-pub(crate) fn write_problem(error: WriteError) -> Problem {
+pub fn write_problem(error: WriteError) -> Problem {
     use replica::WriteError as Refused;
     let status = match &error {
         WriteError::Edit(_) => StatusCode::PAYLOAD_TOO_LARGE,

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::{grants, invalid, random_id, registry::Record};
 
 const TOKEN: Domain = Domain::new("aether 2026-12 app invite v1");
-const MAX_INVITES: usize = 1000;
-const MAX_GUEST: usize = 255;
+pub(super) const MAX_INVITES: usize = 1000;
+pub(super) const MAX_GUEST: usize = 255;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Invite {

@@ -7,6 +7,7 @@
 //! | `/_aether/blobs`, `/_aether/blobs/ID` | adding and reading [blobs] |
 //! | `/_aether/attachments/SPACE/NAME` | the [attachments] of a granted space |
 //! | `/_aether/spaces`, `/_aether/spaces/ID/…` | creating and joining [spaces], and their [members] |
+//! | `/_aether/spaces/ID/receipts`, `…/replays` | [receipts] and [replays] of lost writes |
 //! | `/_aether/files` | the list of the app's files |
 //! | `/_aether/invite` | the page that turns a visitor's link into a cookie |
 //! | `/_aether/client.js`, `/_aether/worker.js` | the npm package, and its service worker |
@@ -19,7 +20,9 @@ mod files;
 pub(super) mod guard;
 mod members;
 pub(super) mod proxy;
+mod receipts;
 pub(super) mod refusal;
+mod replays;
 mod session;
 mod socket;
 mod spaces;
@@ -47,6 +50,7 @@ use axum::{
 };
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
+use tokio::sync::Mutex;
 
 use self::{
     compression::Compressor,
@@ -61,6 +65,8 @@ use super::{
 
 /// The most WebSockets of the node's user, and the most of all visitors.
 const MAX_SOCKETS: usize = 256;
+/// The same for files that are being replayed, which are held in memory.
+const MAX_REPLAYS: usize = 2;
 
 const CLIENT: &str = include_str!("../../../../web/built/client.js");
 const WORKER: &str = include_str!("../../../../web/built/worker.js");
@@ -77,6 +83,8 @@ pub(super) struct Origins {
     compressor: Compressor,
     /// Drawn at each start.
     run: String,
+    /// Held while a lost write is judged and replayed.
+    replaying: Mutex<()>,
     owner: Audience,
     visitors: Audience,
 }
@@ -85,6 +93,7 @@ pub(super) struct Origins {
 struct Audience {
     wallet: Router,
     sockets: Limiter,
+    replays: Limiter,
 }
 
 /// Whether a request at the API's port is for an app.
@@ -97,6 +106,7 @@ impl Origins {
         let audience = |is_owner| Audience {
             wallet: wallet_page::router(&start.settings.node.data, is_owner),
             sockets: Limiter::new(MAX_SOCKETS),
+            replays: Limiter::new(MAX_REPLAYS),
         };
         Ok(Self {
             host,
@@ -105,6 +115,7 @@ impl Origins {
             blobs: start.node.blobs(),
             folders: Folders::new(start.node.blobs().look_for(LOOKUP_TIMEOUT)),
             run: random_id().map_err(|problem| anyhow::Error::msg(problem.detail))?,
+            replaying: Mutex::default(),
             owner: audience(true),
             visitors: audience(false),
         })

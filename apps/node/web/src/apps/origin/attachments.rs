@@ -1,11 +1,23 @@
 //! The files of an app's spaces. They go by plain HTTP, so that pictures have URLs.
 
 use aether_node_api::{apps::AppResource, problem::Problem};
-use axum::{extract::Request, response::Response};
+use aether_node_spaces::spaces::routes::open_problem;
+use axum::{body::to_bytes, extract::Request, http::Method, response::Response};
 use percent_encoding::percent_decode_str;
 
-use super::{call, visit::Visit};
+use super::{
+    call,
+    guard::text,
+    receipts::{self, Receipt},
+    replays,
+    visit::Visit,
+};
 use crate::apps::{forbidden, grants, invalid};
+
+/// The map that names a space's files.
+const NAMES: &str = "aether attachments";
+/// The largest file that a browser keeps for a replay.
+const MAX_REPLAY: usize = 64 << 20;
 
 /// Answers for `SPACE` or `SPACE/NAME`, where `SPACE` is the name in a grant.
 pub(super) async fn forward(
@@ -36,5 +48,31 @@ pub(super) async fn forward(
     let query = pairs.filter(is_offered).collect::<Vec<_>>().join("&");
     let route = format!("/v1/spaces/{}/attachments{slash}{name}?{query}", grant.id);
     *request.uri_mut() = route.parse().map_err(invalid)?;
-    Ok(call(&visit.origins.api, request).await)
+    if request.method().is_safe() {
+        return Ok(call(&visit.origins.api, request).await);
+    }
+    write(visit, &grant.id, percent_decode_str(&name).decode_utf8_lossy().into_owned(), request)
+        .await
+}
+
+/// Puts or deletes a file. A request that has a receipt is a replay.
+async fn write(
+    visit: &Visit,
+    space: &str,
+    name: String,
+    request: Request,
+) -> Result<Response, Problem> {
+    let space = visit.origins.host.resources.spaces.get(space).await.map_err(open_problem)?;
+    let Some(receipt) = text(request.headers(), receipts::HEADER) else {
+        let removed = Vec::from_iter((request.method() == Method::DELETE).then_some(name));
+        return receipts::issue(&space, NAMES, removed, call(&visit.origins.api, request)).await;
+    };
+    let receipt = Receipt::try_from(receipt.to_owned()).map_err(invalid)?;
+    let busy = || Problem::busy("too many files are being replayed: try again");
+    let _permit = visit.audience().replays.try_acquire().ok_or_else(busy)?;
+    // The name may get a later write during a slow upload, so the replay is judged after it.
+    let (head, body) = request.into_parts();
+    let body = to_bytes(body, MAX_REPLAY).await.map_err(invalid)?;
+    let write = |_| Ok(Request::from_parts(head, body.into()));
+    replays::replay(visit, &space, NAMES, [(name, receipt)].into(), write).await
 }

@@ -22,8 +22,8 @@ use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{session::role_in, spaces::read_json, visit::Visit};
-use crate::apps::{forbidden, grants, guests::link_hash, invalid};
+use super::{receipts, replays, session::role_in, spaces::read_json, visit::Visit};
+use crate::apps::{forbidden, grants, guests::link_hash, invalid, rosters};
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 /// The most open links to one space, so that no guest uses up the node's.
@@ -59,6 +59,12 @@ pub(super) async fn answer(
             let link = invite(visit, &space, read_json(request).await?).await?;
             Ok(Json(json!({ "link": link })).into_response())
         }
+        ("POST", ["receipts"]) => {
+            let node = visit.origins.host.node.id();
+            let all = read_json(request).await?;
+            Ok(Json(receipts::fates(&space, node, all).await?).into_response())
+        }
+        ("POST", ["replays"]) => replays::replay_map(visit, &space, request).await,
         ("DELETE", ["members", user]) => {
             expel(visit, &space, &percent_decode_str(user).decode_utf8_lossy()).await?;
             Ok(StatusCode::NO_CONTENT.into_response())
@@ -75,7 +81,7 @@ fn check_manager(visit: &Visit, id: &str) -> Result<(), Problem> {
     })
 }
 
-/// Lists this node's users of a space, and the other people and nodes that have a role in it.
+/// Lists this node's users of a space, the others that have a role in it, and their guests.
 async fn list(visit: &Visit, space: &Space) -> Result<Vec<Member>, Problem> {
     let node = visit.origins.host.node.id();
     let id = space.id().to_string();
@@ -95,6 +101,13 @@ async fn list(visit: &Visit, space: &Space) -> Result<Vec<Member>, Problem> {
         let user = users.get(one.peer, None).await;
         if user.id != own.id && all.iter().all(|listed| listed.user.id != user.id) {
             all.push(Member { user, role: role.to_string() });
+        }
+        if one.peer == node {
+            continue;
+        }
+        for (guest, highest) in rosters::read(space, one.peer).await {
+            let user = users.get(one.peer, Some(&guest)).await;
+            all.push(Member { user, role: role.min(highest).to_string() });
         }
     }
     Ok(all)
@@ -173,6 +186,10 @@ async fn expel(visit: &Visit, space: &Space, user: &str) -> Result<(), Problem> 
         let change =
             host.registry.change(|apps| apps.get_mut(&visit.app).map(|app| app.expel(&id, guest)));
         return change.await;
+    }
+    if is_guest {
+        let advice = "ask its user to expel them, or expel that user";
+        return Err(forbidden(format!("{name:?} is a guest of another node: {advice}")));
     }
     // Outside a private space, each of a person's devices has its own role.
     let mut users = Users::of(space);

@@ -54,6 +54,7 @@ struct SpaceView {
     access: &'static str,
     role: Option<String>,
     may_invite: bool,
+    may_invite_guests: bool,
     #[serde(skip)]
     node_role: Option<Role>,
     #[serde(skip)]
@@ -116,13 +117,18 @@ impl Session {
                 name: if grant.name == grant.id { title(&space) } else { &grant.name }.to_owned(),
                 access: access_of(&space),
                 role: node_role.map(|role| role.min(highest).to_string()),
-                may_invite: is_managed && node_role.is_some(),
+                may_invite: is_managed && node_role >= Some(Role::Admin),
+                may_invite_guests: is_managed && node_role.is_some() && visit.is_owner(),
                 node_role,
                 space,
             };
             spaces.insert(grant.id.clone(), view);
         }
         Ok(Self { terms, spaces })
+    }
+
+    pub(super) fn space(&self, id: &str) -> Option<&Space> {
+        self.spaces.get(id).map(|view| &view.space)
     }
 
     /// Whether a new session would have the same terms and spaces.

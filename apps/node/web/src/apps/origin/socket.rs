@@ -6,21 +6,21 @@
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 
+use aether_crdt::Space;
 use aether_node_api::{client::sse::EventReader, problem::Problem};
 use aether_node_frame::server::listeners::Upgrades;
-use aether_node_spaces::users::Caller;
 use axum::{
-    Router,
     body::{Body, to_bytes},
     extract::{
         FromRequestParts as _, Request, WebSocketUpgrade,
         ws::{Message, WebSocket},
     },
     http::{StatusCode, header},
-    response::Response,
+    response::{IntoResponse as _, Response},
 };
 use data_encoding::BASE64;
 use futures::StreamExt as _;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{json, value::RawValue};
 use tokio::{
@@ -29,7 +29,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::{call_as, guard::text, session::Session, visit::Visit};
+use super::{call_as, guard::text, receipts, session::Session, visit::Visit};
 use crate::apps::{
     grants::{Target, check_route},
     invalid,
@@ -67,7 +67,29 @@ struct Call {
     cursor: Option<String>,
 }
 
+/// A batch for a map, for which the page wants a receipt.
+struct MapWrite {
+    space: Space,
+    map: String,
+    removed: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Removals {
+    #[serde(default)]
+    remove: Vec<String>,
+}
+
 impl Call {
+    fn map_write(&self, session: &Session) -> Option<MapWrite> {
+        let (path, query) = self.path.split_once('?').filter(|_| self.method == "POST")?;
+        query.split('&').find(|pair| *pair == "receipt=true")?;
+        let (space, map) = path.strip_prefix("/v1/spaces/")?.split_once("/maps/")?;
+        let Removals { remove } = serde_json::from_str(self.body.as_ref()?.get()).ok()?;
+        let map = percent_decode_str(map).decode_utf8_lossy().into_owned();
+        Some(MapWrite { space: session.space(space)?.clone(), map, removed: remove })
+    }
+
     fn into_request(self) -> Result<Request, Problem> {
         let mut request = Request::builder().method(&*self.method).uri(self.path);
         if let Some(cursor) = self.cursor {
@@ -178,15 +200,22 @@ impl Calls {
             return Err(Problem::busy(detail));
         }
         let id = call.id;
+        let write = call.map_write(session);
         let request = call.into_request()?;
         check_route(&session.terms.grants, request.method(), request.uri().path())?;
-        let running = run(
-            id,
-            session.terms.caller.clone(),
-            visit.origins.api.clone(),
-            request,
-            self.answers.clone(),
-        );
+        let caller = session.terms.caller.clone();
+        let api = visit.origins.api.clone();
+        let answers = self.answers.clone();
+        let running = async move {
+            let called = call_as(caller, &api, request);
+            let response = match write {
+                Some(MapWrite { space, map, removed }) => {
+                    receipts::issue(&space, &map, removed, called).await.into_response()
+                }
+                None => called.await,
+            };
+            pass_on(id, response, answers).await
+        };
         self.by_id.insert(id, self.tasks.spawn(running));
         Ok(())
     }
@@ -196,15 +225,13 @@ fn refusal(id: u64, problem: &Problem) -> String {
     json!({ "id": id, "status": problem.status, "body": problem }).to_string()
 }
 
-/// Calls a route, and sends its answer or its events. JSON passes as it is.
-async fn run(
-    id: u64,
-    caller: Caller,
-    api: Router,
-    request: Request,
-    answers: mpsc::Sender<String>,
-) -> Option<()> {
-    let (head, body) = call_as(caller, &api, request).await.into_parts();
+/// Sends a route's answer or its events. JSON passes as it is.
+async fn pass_on(id: u64, response: Response, answers: mpsc::Sender<String>) -> Option<()> {
+    let (head, body) = response.into_parts();
+    if let Some(receipt) = text(&head.headers, receipts::HEADER) {
+        let answer = json!({ "id": id, "status": 200, "body": { "receipt": receipt } });
+        return answers.send(answer.to_string()).await.ok();
+    }
     let status = head.status.as_u16();
     let kind = text(&head.headers, "content-type").unwrap_or_default();
     if kind.starts_with("text/event-stream") {

@@ -1,0 +1,85 @@
+//! Telling a space's members which guests use it through this node.
+//!
+//! The map `aether guests` has, under a node's id, the highest role of each of its guests. A row
+//! counts only if that node wrote it. A space that anybody can read gets none, unless a page has
+//! created or joined it.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use aether_crdt::{Map, Mode, Role, Space};
+use aether_mesh::PeerId;
+use tokio::{task::spawn_blocking, time::timeout};
+
+use super::{
+    AppHost,
+    guests::{MAX_GUEST, MAX_INVITES},
+    registry::Apps,
+};
+
+/// How often rosters are checked besides, since invites expire and the node's roles change.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+type Roster = BTreeMap<String, Role>;
+
+fn rosters(space: &Space) -> Map<String, BTreeMap<String, String>> {
+    space.map("aether guests")
+}
+
+/// Returns the guests that a node has named.
+pub(super) async fn read(space: &Space, node: PeerId) -> Roster {
+    let map = rosters(space);
+    let read = move || {
+        let key = node.to_string();
+        map.author(&key).ok()?.filter(|author| author.node == node)?;
+        map.get(&key).ok()?
+    };
+    let parse = |(guest, role): (String, String)| {
+        let mut known = [Role::Reader, Role::Writer, Role::Owner].into_iter();
+        let role = known.find(|known| known.to_string() == role)?;
+        (guest.len() <= MAX_GUEST).then_some((guest, role))
+    };
+    let stated = spawn_blocking(read).await.ok().flatten().unwrap_or_default();
+    stated.into_iter().filter_map(parse).take(MAX_INVITES).collect()
+}
+
+fn own(apps: &Apps, space: &Space) -> Roster {
+    let id = space.id().to_string();
+    let is_public = matches!(space.genesis().mode(), Mode::Open | Mode::Readable);
+    let mut roster = Roster::new();
+    for app in apps.served.values() {
+        let is_granted = app.grants.iter().any(|grant| grant.id == id);
+        if app.spaces.contains_key(&id) || (is_granted && !is_public) {
+            for (user, role) in app.users_of(&id) {
+                let Some(guest) = user else { continue };
+                let highest = roster.entry(guest).or_insert(role);
+                *highest = role.max(*highest);
+            }
+        }
+    }
+    roster.into_iter().take(MAX_INVITES).collect()
+}
+
+async fn update(host: &AppHost, space: &Space) -> anyhow::Result<()> {
+    let roster = host.registry.read(|apps| own(apps, space));
+    if roster != read(space, host.node.id()).await {
+        let row = roster.into_iter().map(|(guest, role)| (guest, role.to_string())).collect();
+        let map = rosters(space);
+        map.write_as(map.batch().put(&host.node.id().to_string(), &row)?, None).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn keep_current(host: Arc<AppHost>) {
+    let mut changes = host.registry.changes();
+    loop {
+        if host.registry.read(|apps| !apps.served.is_empty() || !apps.removed.is_empty()) {
+            for space in host.resources.spaces.list().await.unwrap_or_default() {
+                // A node that only reads can't name its guests.
+                if let Err(error) = update(&host, &space).await {
+                    tracing::debug!(space = %space.id(), %error, "failed to name the guests");
+                }
+            }
+        }
+        let _ = timeout(INTERVAL, changes.changed()).await;
+    }
+}
