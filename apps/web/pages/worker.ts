@@ -4,7 +4,7 @@ import type { WorkerMessage } from "../src/page/worker.js";
 import { noteLatest, notePage, serveFrom, servePage, servePart } from "./worker/app.js";
 import { dropUserFile, isUserFile, serveUserFile, wouldRun } from "./worker/files.js";
 import { ask } from "./worker/link.js";
-import { CLIENT, serveLoose } from "./worker/loose.js";
+import { CLIENT, isNodeFile, serveLoose } from "./worker/loose.js";
 import { pin, versionOf } from "./worker/pins.js";
 import { VERSION, synchronize } from "./worker/releases.js";
 import { finish, worker, type FetchEvent, type WorkerEvent } from "./worker/scope.js";
@@ -34,7 +34,7 @@ function route(event: FetchEvent): Promise<Response> | Response | undefined {
     return serveUserFile(event, request);
   }
   if (request.method !== "GET") return;
-  if (url.pathname === CLIENT) return serveLoose(event, request);
+  if (isNodeFile(url.href)) return serveLoose(event, request);
   if (isAppFile(url)) return isNavigation ? servePage(event) : servePart(event);
 }
 
@@ -70,6 +70,8 @@ async function hear(event: PageEvent): Promise<unknown> {
   noteLatest(data.latest);
   const version = (await versionOf(source.id)) ?? data.version;
   if (version) finish(event, pin(source.id, version, "open"));
+  // A hard reload starts a page without its worker.
+  await worker.clients.claim().catch(() => {});
   return version;
 }
 

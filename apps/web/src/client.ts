@@ -4,6 +4,7 @@ import { fileSender } from "./files/send.js";
 import { FileStore } from "./files/store.js";
 import { openChain, openService, openTopic } from "./handles.js";
 import type { EvmChain, PipelineResult, Service, Topic } from "./handles.js";
+import { watchLosses, type LostWrite } from "./kept/lost.js";
 import { openLedger, type Ledger } from "./ledger.js";
 import { derive, until, type Live, type Stop } from "./live.js";
 import { mapSender } from "./maps/send.js";
@@ -18,6 +19,9 @@ import type { Context, Kind, Storage, User } from "./types.js";
 import { openOnce, path } from "./util.js";
 import { findGrant, listWants, type Wants } from "./wants.js";
 
+/** The room for acknowledged files, in a storage and in memory. */
+const KEPT_BYTES = { stored: 256 << 20, inMemory: 16 << 20 };
+
 export interface Options {
   /** What the app needs to read and write. The user is asked once. */
   wants?: Wants;
@@ -25,7 +29,7 @@ export interface Options {
   reads?: Wants;
   /** From `aether-mesh/tickets`. A ledger that was recovered is proved only with a new ticket. */
   trust?: Context["trust"];
-  /** Told of a write or file that the node refuses. Default: the console, and a notice on the page. */
+  /** Told of writes that the node refuses or loses. Default: the console, and a bar on the page. */
   onError?(error: Error): void;
   /** Outside a page: the app's URL, or the link of an invite. */
   url?: string;
@@ -43,6 +47,8 @@ export interface Client extends Spaces {
   readonly update: Update;
   /** The number of writes to maps and files that the node has not synced yet. */
   readonly unsent: Live<number>;
+  /** The writes that the node has lost, as by a restore, and that weren't safe to send again. */
+  readonly lost: Live<LostWrite[]>;
   readonly blobs: Blobs;
   topic(name: string): Topic;
   service(name: string): Service;
@@ -81,9 +87,12 @@ export async function connect(options: Options = {}): Promise<Client> {
 
 async function openClient(context: ClientContext, options: Options) {
   const { onError = warn } = options;
+  const hasStorage = context.isPage || options.storage;
+  const keptBytes = hasStorage ? KEPT_BYTES.stored : KEPT_BYTES.inMemory;
   // Copies of files would only fill the memory of a program that has no storage.
-  const store = new FileStore(context.storage, context.isPage || options.storage ? undefined : 0);
-  const uploads = await openOutbox(context, fileSender(context, store, onError), onError);
+  const store = new FileStore(context.storage, hasStorage ? undefined : 0);
+  const files = fileSender(context, store, keptBytes, onError);
+  const uploads = await openOutbox(context, files, onError);
   const writes = await openOutbox(context, mapSender(context, onError), onError, uploads);
   const unsent = derive(
     [writes.news, uploads.news],
@@ -97,6 +106,7 @@ async function openClient(context: ClientContext, options: Options) {
     update: watchUpdates(context),
     blobs: openBlobs(context, store),
     unsent,
+    lost: watchLosses(context, [uploads, writes], onError, context.isPage && !options.onError),
     flush: async () => void (await until(unsent, (count) => count === 0)),
   };
 }

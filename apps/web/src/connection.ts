@@ -3,7 +3,7 @@
 import { live, when, type Stop } from "./live.js";
 import { MAX_PATIENCE_MS, detectSilence, type Silence } from "./silence.js";
 import { NodeError, type Routes, type Session, type Watcher } from "./types.js";
-import { fromBase64, sleep, toBase64, within } from "./util.js";
+import { fromBase64, sleep, toBase64, toJson, within } from "./util.js";
 
 /** The node's heartbeat comes every ten seconds. */
 const SILENCE_MS = 35_000;
@@ -39,7 +39,7 @@ export interface Owner {
   /** Returns after how many milliseconds without an answer the link counts as silent. */
   patience(this: void): number;
   /** Told of each new session, and of how many milliseconds its socket took to open. */
-  connected(session: Session, handshake: number): void;
+  connected(session: Session, handshake?: number): void;
   /** Told of each break, and of each attempt that fails. */
   failed(this: void, error: NodeError): void;
 }
@@ -76,7 +76,7 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
   /** Sends a call. Its last message has a status, which is 0 if the socket breaks. */
   const start: Start = (call, hear) => {
     const id = ++lastId;
-    const text = JSON.stringify({ call: { id, ...call } });
+    const text = toJson({ call: { id, ...call } });
     if (new Blob([text]).size > MAX_MESSAGE_BYTES) {
       throw new NodeError(413, "the request is too large: the limit is 4 MiB");
     }
@@ -94,7 +94,7 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
     if (!message.session) return;
     socket = from;
     run = message.session.run;
-    socket.send(JSON.stringify({ wants }));
+    socket.send(toJson({ wants }));
     owner.connected(message.session, age);
     setOnline(true);
     setConnecting(false);
@@ -145,7 +145,7 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
 }
 
 type Start = (call: object, hear: (message: Message) => void) => Stop;
-type Receive = (from: WebSocket, message: Message, socketAge: number) => void;
+type Receive = (from: WebSocket, message: Message, socketAge?: number) => void;
 
 /**
  * Repeats an attempt, which returns whether it had connected. The next one then follows at once,
@@ -171,6 +171,23 @@ async function listen(
 ): Promise<void> {
   link.expectAnswer();
   // A failed WebSocket gives no reason, and Firefox delays the next one by up to a minute.
+  const admitted = checkAdmission(at, link);
+  // Downloads may have all of the browser's connections, but a socket gets its own.
+  const isAdmitted = await within(
+    MAX_PATIENCE_MS,
+    admitted.then(() => true),
+  );
+  if (closed.aborted) return;
+  let wasOpen = false;
+  const hear: Receive = (from, message, age) => {
+    wasOpen = true;
+    // The age of a socket that waited through a silence says nothing of the link.
+    receive(from, message, isAdmitted ? age : undefined);
+  };
+  await openSocket(at, closed, hear).finally(() => wasOpen || closed.aborted || admitted);
+}
+
+async function checkAdmission(at: Endpoint, link: Silence): Promise<void> {
   const answer = await request(at, "session", {
     signal: AbortSignal.timeout(SILENCE_MS),
     cache: "no-store",
@@ -179,7 +196,9 @@ async function listen(
   await answer.json().catch(() => {
     throw new NodeError(404, `no node serves ${at.url}: open the URL from \`aether app run\``);
   });
-  if (closed.aborted) return;
+}
+
+function openSocket(at: Endpoint, closed: AbortSignal, receive: Receive): Promise<void> {
   const began = performance.now();
   const socket = at.open(`${at.url.replace("http", "ws")}/_aether/socket`);
   return new Promise((_, reject) => {
@@ -187,10 +206,17 @@ async function listen(
       if (!socket.onmessage) return;
       clearTimeout(silence);
       closed.removeEventListener("abort", end);
+      globalThis.removeEventListener?.("offline", probe);
       socket.onmessage = null;
       socket.close();
       reject(failure({}));
     };
+    // A socket outlasts its network. But a node on this machine needs none, so it is asked.
+    const probe = () => {
+      const signal = AbortSignal.timeout(MAX_PATIENCE_MS);
+      request(at, "session", { signal, cache: "no-store" }).catch(end);
+    };
+    globalThis.addEventListener?.("offline", probe);
     let silence = setTimeout(end, SILENCE_MS);
     closed.addEventListener("abort", end);
     socket.onclose = socket.onerror = end;

@@ -17,6 +17,12 @@ const PRUNE_MS = 250;
 
 export type Content = Blob | BufferSource | string;
 
+export interface PutOptions {
+  type?: string;
+  /** With `false`, `put` resolves once the browser has stored the file, also while online. */
+  wait?: boolean;
+}
+
 export interface FileInfo {
   name: string;
   /** The media type that its writer gave. */
@@ -37,7 +43,7 @@ export interface Files extends Live<ReadonlyMap<string, FileInfo>> {
   /** Returns the files that the node has, or the stored list if it doesn't answer. */
   entries(): Promise<ReadonlyMap<string, FileInfo>>;
   /** Resolves when the node has the file, or when the browser has stored it to send it later. */
-  put(name: string, content: Content, options?: { type?: string }): Promise<void>;
+  put(name: string, content: Content, options?: PutOptions): Promise<void>;
   delete(name: string): Promise<void>;
   /** Returns a URL for `<img>`, `<video>` or a link. */
   url(name: string): string;
@@ -73,22 +79,24 @@ export function openFiles(
       },
     );
   };
-  const write = async (name: string, content?: Blob) => {
+  const write = async (name: string, content?: Blob, wait = true) => {
     const file = address(name);
     checkWritable(context, grant.id, name);
     const id = await enqueue(uploads, file, content).catch(async (error: Error) => {
       if (error.name !== "QuotaExceededError") throw error;
       // Copies can be fetched again, and this file can't.
       await store.clear();
+      await uploads.kept.makeRoom();
       return enqueue(uploads, file, content);
     });
-    await untilSentOrHeld(context, uploads, file, id);
+    if (wait) await untilSentOrHeld(context, uploads, file, id);
   };
   return {
     ...viewOf(names, () => list()),
     get: ((name?: string) => (name === undefined ? list() : read(name))) as Files["get"],
     entries: () => names.entries().then(list),
-    put: async (name, content, options) => write(name, toBlob(content, options?.type)),
+    put: async (name, content, options) =>
+      write(name, toBlob(content, options?.type), options?.wait),
     delete: (name) => write(name),
     url,
   };
@@ -131,8 +139,8 @@ function describe(rows: ReadonlyMap<string, unknown>, urlOf: (name: string) => s
 }
 
 /** Adds a file or a deletion to the outbox, and returns its id there. */
-async function enqueue(uploads: Outbox, file: FileKey, content?: Blob): Promise<string> {
-  const id = uploadsOf(file) + newId();
+export async function enqueue(uploads: Outbox, file: FileKey, content?: Blob): Promise<string> {
+  const id = uploadsOf(file) + uploads.nextId();
   const value = content && { id: newId(), size: content.size, media_type: content.type || BYTES };
   const write = { id, space: file.space, map: NAMES, key: file.name, value };
   await uploads.add(write, [[contentOf(id), content]]);

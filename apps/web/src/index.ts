@@ -1,7 +1,8 @@
 export { connect, type Client, type Options } from "./client.js";
-export type { FileInfo, Files } from "./files.js";
+export type { FileInfo, Files, PutOptions } from "./files.js";
 export type { Blobs } from "./files/blobs.js";
 export type { EvmChain, PipelineResult, Service, Topic } from "./handles.js";
+export type { LostWrite } from "./kept/lost.js";
 export * from "./ledger.js";
 export { until, type Live, type Stop } from "./live.js";
 export type { SharedMap } from "./map.js";

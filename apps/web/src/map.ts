@@ -7,7 +7,7 @@ import { WRITES } from "./maps/send.js";
 import { isAt, type Outbox, type Place } from "./outbox.js";
 import type { ClientContext } from "./session.js";
 import { NodeError, type Context, type User } from "./types.js";
-import { newId } from "./util.js";
+import { toJson, wellFormed } from "./util.js";
 
 /**
  * A map from text to JSON, sorted by key. It is eventually consistent: of concurrent writes to a
@@ -47,6 +47,9 @@ export function openMap<T>(context: ClientContext, outbox: Outbox, place: Place)
     }
     if (writes.some(isHere)) changed();
   });
+  copy.touched.subscribe(() => {
+    for (const key of copy.touched.get()) outbox.kept.see({ ...place, key }, copy.values.get(key));
+  });
 
   const current = (): Map<string, T> => {
     if (view) return view;
@@ -63,11 +66,16 @@ export function openMap<T>(context: ClientContext, outbox: Outbox, place: Place)
   };
   const write = async (key: string, value: unknown) => {
     checkWritable(context, place.space, place.map);
-    const json: unknown = value === undefined ? value : JSON.parse(JSON.stringify(value));
-    await outbox.add({ ...place, id: WRITES + newId(), key: String(key), value: json });
+    const json: unknown = value === undefined ? value : JSON.parse(toJson(value));
+    await outbox.add({
+      ...place,
+      id: WRITES + outbox.nextId(),
+      key: wellFormed(String(key)),
+      value: json,
+    });
   };
   const get = (key?: string) =>
-    key === undefined ? current() : entries().then((all) => all.get(key));
+    key === undefined ? current() : entries().then((all) => all.get(wellFormed(String(key))));
   return {
     ...viewOf(changes, current),
     get: get as SharedMap<T>["get"],

@@ -1,9 +1,10 @@
 // The writes that the node has not acknowledged. Any tab sends them, one tab at a time. There is
 // one outbox for maps and one for files, so that a long upload holds up no edit.
 
+import type { KeptStore } from "./kept/store.js";
 import { live, when, type Live } from "./live.js";
 import type { Context, NodeError } from "./types.js";
-import { path, within } from "./util.js";
+import { idAt, path, timeOf, within } from "./util.js";
 
 const RETRY_MS = 1000;
 /** How long writes wait, after a break, for the files that they may refer to. */
@@ -26,10 +27,14 @@ export interface Write extends Place {
   sent?: { instance: string; position: number; replaces?: string };
 }
 
+/** The answer to a batch for a map. An older node's is empty. */
+export type Receipted = { receipt: string } | undefined;
+
 export type News = [kind: "added" | "acknowledged" | "dropped", writes: Write[]];
 
 /** What differs between the outboxes. */
 export interface Sender {
+  kept: KeptStore;
   /** What the ids of the writes start with. */
   prefix: string;
   /** The name under which tabs exchange news. */
@@ -42,11 +47,15 @@ export interface Sender {
 }
 
 export interface Outbox {
+  /** The writes that have left it. */
+  readonly kept: KeptStore;
   readonly writes: ReadonlyMap<string, Write>;
   /** The latest change to `writes`, made by any tab. */
   readonly news: Live<News>;
   /** The number of this tab's attempts that have left writes behind. */
   readonly failures: Live<number>;
+  /** Returns the end of a new write's id. It sorts after the others, whatever the clock says. */
+  nextId(): string;
   /** Shows a write at once, and resolves when it is stored, together with `rows`. */
   add(write: Write, rows?: [string, unknown][]): Promise<void>;
 }
@@ -109,9 +118,17 @@ export async function openOutbox(
       throw error;
     });
   };
-  const outbox = { writes, news, failures, add };
+  const outbox = { writes, news, failures, nextId: idsAfter(writes, news), add, kept: sender.kept };
   void drain(context, outbox, { attempt, maxPause: sender.maxPause, first });
   return outbox;
+}
+
+function idsAfter(writes: Outbox["writes"], news: Outbox["news"]): Outbox["nextId"] {
+  let latest = 0;
+  const note = ({ id }: Write) => (latest = Math.max(latest, timeOf(id)));
+  writes.forEach(note);
+  news.subscribe(() => news.get()[1].forEach(note));
+  return () => idAt((latest = Math.max(latest + 1, Date.now())));
 }
 
 interface Schedule {

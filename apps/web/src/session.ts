@@ -20,13 +20,15 @@ export interface ClientContext extends Context {
 
 type Settings = Omit<ClientContext, "routes" | "session" | "sessions">;
 
-/** Returns once all is granted: by the node, or in the stored session if the node doesn't answer. */
+/**
+ * Returns once all is granted: by the node, or in the stored session if the node doesn't answer.
+ */
 export async function openSession(
   settings: Settings,
   wants: Record<string, boolean>,
 ): Promise<ClientContext> {
   const { at, storage, isPage, closed } = settings;
-  const stored = await storage.get<Session>("session");
+  let stored = await storage.get<Session>("session");
   // A link that is always slow must not be taken for a silent one.
   let handshake = (await storage.get<number>("handshake")) ?? 0;
   const [sessions, setSession] = live(stored);
@@ -43,7 +45,7 @@ export async function openSession(
       const before = sessions.get();
       const isStale =
         before === stored ? hasStarted && isRebound(session, before) : isNewDraft(session, before);
-      handshake = milliseconds;
+      handshake = milliseconds ?? handshake;
       saving = storage.write(Object.entries({ session, handshake }));
       // A browser whose storage is full still works online.
       saving = saving.then(
@@ -59,7 +61,12 @@ export async function openSession(
     failed(error) {
       if (closed.aborted || (error.isTemporary && isGranted())) return setObstacle(undefined);
       if (error.message === obstacle.get()?.message) return;
-      if (error.status === 403) forgetFiles(settings).catch(console.warn);
+      if (error.status === 403) {
+        const ended = withoutRoles(sessions.get());
+        if (sessions.get() === stored) stored = ended;
+        setSession(ended);
+        endVisit(settings, ended).catch(console.warn);
+      }
       showNotice("error");
       showNotice("access", { text: error.message });
       setObstacle(error);
@@ -86,15 +93,26 @@ function isNewDraft({ version }: Session, before?: Session): boolean {
   return Boolean(version) && version !== before?.version;
 }
 
-/** Whether a name stands for another space or ledger than in the session that the app began with. */
+/**
+ * Whether a name stands for another space or ledger than in the session that the app began with.
+ */
 function isRebound({ grants }: Session, before?: Session): boolean {
   return grants.some(({ kind, name, id }) =>
     before?.grants.some((old) => old.kind === kind && old.name === name && old.id !== id),
   );
 }
 
-/** Removes the copies of files after an invite has ended. What is unsent waits for a new one. */
-async function forgetFiles({ storage, isPage }: Settings): Promise<void> {
+/** Returns what is left of a session whose invite has ended. */
+function withoutRoles(session?: Session): Session | undefined {
+  if (!session?.spaces) return session;
+  const none = { role: null, may_invite: false, may_invite_guests: false };
+  const spaces = Object.entries(session.spaces).map(([id, space]) => [id, { ...space, ...none }]);
+  return { ...session, spaces: Object.fromEntries(spaces) };
+}
+
+/** Removes the copies of files after an invite has ended. The user's writes wait for a new one. */
+async function endVisit({ storage, isPage }: Settings, session?: Session): Promise<void> {
+  await storage.write([["session", session]]).catch(console.warn);
   await new FileStore(storage).clear();
   if (isPage) await storeRelease();
 }

@@ -11,7 +11,7 @@ import { openPresence, type Presence } from "./presence.js";
 import type { ClientContext } from "./session.js";
 import { NodeError } from "./types.js";
 import type { Access, Context, Grant, Role, Session, User } from "./types.js";
-import { openOnce, path, within } from "./util.js";
+import { openOnce, path, toJson, within } from "./util.js";
 import { findGrant } from "./wants.js";
 
 /** How long the node may take for a request. To join a space, it must find another node. */
@@ -25,7 +25,10 @@ export interface SpaceStatus {
   access?: Access;
   role: Role | null;
   mayWrite: boolean;
+  /** Whether `invite` gives a link for `joinSpace`. */
   mayInvite: boolean;
+  /** Whether `invite` takes a `guest`. */
+  mayInviteGuests: boolean;
 }
 
 export interface InviteOptions {
@@ -135,6 +138,7 @@ function statusOf({ grants, spaces }: Session, { id, name }: Grant): SpaceStatus
     role,
     mayWrite: Boolean(grant?.write && role && role !== "reader"),
     mayInvite: known?.may_invite ?? false,
+    mayInviteGuests: known?.may_invite_guests ?? false,
   };
 }
 
@@ -178,7 +182,7 @@ async function manage<T>(context: ClientContext, method: string, route: string, 
   const answer = await request(context.at, route, {
     method,
     headers: { "content-type": "application/json" },
-    body: JSON.stringify(body),
+    body: body && toJson(body),
     signal: AbortSignal.timeout(REQUEST_MS),
   });
   return JSON.parse((await answer.text()) || "null") as T;

@@ -37,6 +37,14 @@ function result<T>(request: IDBRequest<T>): Promise<T> {
   });
 }
 
+/** Browsers may give these errors no message. Callers go by their names. */
+function explained(error: DOMException | null): DOMException {
+  const { name = "AbortError", message } = error ?? {};
+  const isFull = name === "QuotaExceededError";
+  const reason = isFull ? "its storage is full; free some space and try again" : message || name;
+  return new DOMException(`the browser failed to store this: ${reason}`, name);
+}
+
 /** Opens the storage of this origin, in IndexedDB. It ends if the user clears the site's data. */
 export async function browserStorage(cleared = () => location.reload()): Promise<Storage> {
   const opening = indexedDB.open("aether", 1);
@@ -62,7 +70,7 @@ export async function browserStorage(cleared = () => location.reload()): Promise
           else store.put(value, key);
         }
         store.transaction.oncomplete = () => resolve();
-        store.transaction.onabort = () => reject(store.transaction.error);
+        store.transaction.onabort = () => reject(explained(store.transaction.error));
         // Otherwise the commit waits for this page, which may be closing.
         store.transaction.commit();
       }),

@@ -27,6 +27,7 @@ export interface SessionSpace {
   /** The user's role, as far as the app's grant goes. */
   role: Role | null;
   may_invite: boolean;
+  may_invite_guests: boolean;
 }
 
 export interface Grant {

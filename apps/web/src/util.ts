@@ -1,6 +1,16 @@
 /** A template tag that percent-encodes each value of a path. */
 export function path(parts: TemplateStringsArray, ...values: (string | number | bigint)[]): string {
-  return String.raw(parts, ...values.map((value) => encodeURIComponent(`${value}`)));
+  return String.raw(parts, ...values.map((value) => encodeURIComponent(wellFormed(`${value}`))));
+}
+
+/** Replaces each half of a surrogate pair by U+FFFD, as UTF-8 and documents do. */
+export const wellFormed = (text: string) => text.replace(/\p{Cs}/gu, "\ufffd");
+
+/** Returns JSON whose texts are well-formed, since the node reads no other. */
+export function toJson(value: unknown): string {
+  // Only the halves that stand alone are escaped.
+  const escapes = /\\\\|\\ud[89a-f]../g;
+  return JSON.stringify(value).replace(escapes, (found) => (found.length > 2 ? "\ufffd" : found));
 }
 
 export function toHex(bytes: Uint8Array): string {
@@ -20,8 +30,15 @@ let lastTime = 0;
 /** Returns a unique id of 28 hexadecimal digits. Later ones sort after earlier ones. */
 export function newId(): string {
   lastTime = Math.max(lastTime + 1, Date.now());
-  return lastTime.toString(16).padStart(12, "0") + toHex(crypto.getRandomValues(new Uint8Array(8)));
+  return idAt(lastTime);
 }
+
+export function idAt(time: number): string {
+  return time.toString(16).padStart(12, "0") + toHex(crypto.getRandomValues(new Uint8Array(8)));
+}
+
+/** Returns the time of the id with which a text ends. */
+export const timeOf = (text: string) => parseInt(text.slice(-28, -16), 16) || 0;
 
 export function sleep(milliseconds: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, milliseconds));

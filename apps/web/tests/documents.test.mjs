@@ -244,11 +244,14 @@ test("a deleted document leaves open and closed pages, and its name is free", as
   await open.untilText("a+++");
 });
 
-test("edits wait while a restored node lacks their past", async (t) => {
+test("edits wait while a restored node lacks their past from another node", async (t) => {
   t.mock.method(console, "error", () => {});
   const node = await startSpace(t);
   const restore = await backUp(node);
-  await fetch(`${node.api}/v1/spaces/s/documents/notes/text`, { method: "PUT", body: "lost " });
+  const peer = await startSpace(t, { seed: node });
+  await fetch(`${peer.api}/v1/spaces/s/documents/notes/text`, { method: "PUT", body: "lost " });
+  await node.untilText("lost ");
+  await peer.kill();
   const page = await openNotes(t, node);
   const archive = join(folder(), "s.space");
   await node.aether("space", "export", "s", archive);

@@ -63,6 +63,39 @@ test("files", async (t) => {
     assert.equal(tag, (await atNode(odd)).headers.get("etag"));
   });
 
+  await t.test("and values keep their order if the clock is set back", async (t) => {
+    const storage = memoryStorage();
+    const write = async (text) => {
+      const page = await connect(t, { storage });
+      await page.files.put("clock", text);
+      await page.space("s").map("m").put("clock", text);
+      return page;
+    };
+    (await connect(t, { storage })).close();
+    await node.kill();
+    (await write("one")).close();
+    // These are the rows of a page whose clock was ahead.
+    const ahead = (id) => `${id.slice(0, -28)}1${id.slice(-27)}`;
+    for (const [row, value] of await storage.list("")) {
+      if (!/^(content\/)?(upload|write)\//.test(row)) continue;
+      if (value.id) value.id = ahead(row);
+      await storage.write([[row], [ahead(row), value]]);
+    }
+    const page = await write("two");
+    await node.start();
+    await page.flush();
+    assert.equal(await text(atNode("clock")), "two");
+    assert.equal(await node.json("map", "get", "s", "m", "clock"), "two");
+  });
+
+  await t.test("can be put without waiting for the upload", async (t) => {
+    const page = await connect(t);
+    await page.files.put("soon", "1", { wait: false });
+    assert.equal(page.unsent.get(), 1);
+    await page.flush();
+    assert.equal(await text(atNode("soon")), "1");
+  });
+
   await t.test("whose answer is lost don't replace a later one", async (t) => {
     const page = await connect(t);
     const send = fetch;

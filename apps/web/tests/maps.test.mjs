@@ -58,12 +58,26 @@ test("a write that the node refuses is reported, and holds up no other", async (
   const long = "k".repeat(2000);
   const keys = ["__proto__", "ä/../?#"];
   await Promise.all([map.put(long, 1), map.put("big", "x".repeat(7 << 20))]);
-  await Promise.all([map.put("torn", "\ud83d"), ...keys.map((key) => map.put(key, null))]);
+  await Promise.all([map.put(`${long}2`, 1), ...keys.map((key) => map.put(key, null))]);
   await writer.flush();
-  assert.deepEqual(errors, [long, "big", "torn"]);
+  assert.deepEqual(errors, [long, "big", `${long}2`]);
   for (const one of [writer, await connect()]) {
     assert.deepEqual([...(await one.space("s").map("a/b ?").entries()).keys()], keys);
   }
+});
+
+test("half a character is replaced, as in documents", async (t) => {
+  const { connect } = await setUp(t);
+  const [writer, reader] = [await connect(), await connect()];
+  const half = "👀".slice(0, 1);
+  const value = (part) => ({ [part]: [`👀${part}`, `\\${part}`, "\\ud83d"] });
+  await writer.space("s").map(half).put(half, value(half));
+  await writer.flush();
+  assert.deepEqual(await reader.space("s").map(half).get(half), value("\ufffd"));
+  const here = reader.space("s").presence("p");
+  here.subscribe(() => {});
+  writer.space("s").presence("p").set(half);
+  await eventually(() => here.get()[0].value === "\ufffd");
 });
 
 test("a map of several pages loads whole, and one's own writes never go back", async (t) => {

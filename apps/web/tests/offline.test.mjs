@@ -1,8 +1,11 @@
 // What a browser shows while its node is silent or away. AETHER_ALL_BROWSERS=1 adds Firefox.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
 import { test } from "node:test";
 
+import { backUp } from "./documents-support.mjs";
 import { BROWSERS, PIXEL, eventually, launch, open, publish, startNode } from "./support.mjs";
 import { untilKept, untilShown, whileSilent } from "./support.mjs";
 
@@ -60,7 +63,8 @@ for (const name of process.env.AETHER_ALL_BROWSERS ? BROWSERS : ["chromium"]) {
     await atNode("seen.gif", { method: "PUT", body: Buffer.from(PIXEL, "base64") });
     await atNode("sound.wav", { method: "PUT", body: WAVE });
     await node.aether("map", "put", "s", "m", "k", "1");
-    const page = await open(browser, await node.aether("app", "invite", "a", "bob"), hasStarted);
+    const link = await node.aether("app", "invite", "a", "bob");
+    const page = await open(browser, link, hasStarted);
     const reload = async () => {
       await page.reload();
       return eventually(() => page.evaluate("window.started ?? false"));
@@ -87,7 +91,62 @@ for (const name of process.env.AETHER_ALL_BROWSERS ? BROWSERS : ["chromium"]) {
       },
     );
 
+    await t.test("the invite's link opens the stored app on a silent link", async () => {
+      await whileSilent(node, async () => (await open(browser, link, hasStarted)).close());
+    });
+
+    await t.test("a page that loses its network goes offline at once", async () => {
+      await eventually(() => page.evaluate("node.online.get()"));
+      await page.evaluate(async () => {
+        const { fetch, node } = window;
+        window.fetch = () => Promise.reject(new TypeError("no network"));
+        node.online.subscribe(() => (window.hasNoticed = true));
+        dispatchEvent(new Event("offline"));
+        window.fetch = fetch;
+      });
+      await eventually(() => page.evaluate("window.hasNoticed === true"));
+    });
+
+    await t.test("a full storage says so", { skip: name !== "chromium" }, async () => {
+      const full = await browser.newPage();
+      const tools = await full.createCDPSession();
+      await tools.send("Storage.overrideQuotaForOrigin", { origin: node.url("a"), quotaSize: 1e5 });
+      await full.goto(node.url("a"));
+      await eventually(() => full.evaluate(hasStarted));
+      const put = 'space.files.put("f", new Uint8Array(1e6)).catch(String)';
+      assert.match(await full.evaluate(put), /^QuotaExceededError: .* storage is full/);
+      await full.close();
+    });
+
+    // Only Chromium can be told to reload this way.
+    await page.reload({ ignoreCache: name === "chromium" });
+    await eventually(() => page.evaluate(hasStarted));
     await node.kill();
+    await t.test("after a hard reload, stored files still show", async () => {
+      await eventually(() =>
+        page.evaluate('shows(space.files.url("seen.gif") + "?v=" + Date.now())'),
+      );
+    });
+
+    await t.test(
+      "offline, the invite's link opens the app, and another link doesn't",
+      async (t) => {
+        const visit = async () => {
+          const again = await open(browser, link, hasStarted);
+          assert.equal(await again.evaluate("location.pathname + location.hash"), "/");
+          await again.goto(`${link}0`);
+          await untilShown(again, "doesn't answer");
+          await again.close();
+        };
+        await visit();
+        // An edge answers for a node that is away.
+        const edge = createServer((_, answer) => answer.writeHead(503).end());
+        t.after(() => edge.close().closeAllConnections());
+        await once(edge.listen(node.port, "127.0.0.1"), "listening");
+        await visit();
+      },
+    );
+
     await t.test("offline, files are added, shown and played", async () => {
       const other = await open(browser, page.url(), hasStarted);
       await other.evaluate('space.files.put("new.gif", gif)');
@@ -122,6 +181,21 @@ for (const name of process.env.AETHER_ALL_BROWSERS ? BROWSERS : ["chromium"]) {
     });
 
     await node.start();
+    await t.test("after a restore, a bar offers what can't be sent again unasked", async () => {
+      await page.evaluate("node.flush()");
+      const restore = await backUp(node);
+      await page.evaluate('space.files.put("lost.gif", gif).then(node.flush)');
+      await page.goto("about:blank");
+      await restore();
+      await node.start();
+      for (const value of "23") await node.aether("map", "put", "s", "m", "other", value);
+      await eventually(() => node.aether("space", "compact", "s"));
+      await page.goto(link);
+      await untilShown(page, "no longer has 1 of this browser's changes");
+      await page.evaluate('document.querySelector("#aether-notice button").click()');
+      await eventually(async () => (await atNode("lost.gif")).ok);
+    });
+
     await t.test(
       "a closed tab's file arrives, and copies go with a deletion or the invite",
       async () => {

@@ -108,6 +108,11 @@ test("visitors", async (t) => {
     await eventually(() => assert.match(notice(host), /topic:t, which you denied/));
     await eventually(() => assert.match(notice(bob), /its host denied/));
   });
+
+  await t.test("an open page loses its role with its invite", async () => {
+    await host.space("s").expel(bob.user.get());
+    await untilTold(bob.space("s").status, rights, [null, false]);
+  });
 });
 
 test("two nodes", async (t) => {
@@ -134,5 +139,25 @@ test("two nodes", async (t) => {
     await trip.expel(bob.user.get());
     await untilTold(joined.status, rights, [null, false]);
     assert.deepEqual(await trip.members(), [{ user: ada.user.get(), role: "owner" }]);
+  });
+
+  await t.test("a member sees another node's guests, and which invites it can make", async (t) => {
+    const ben = await client(t, await first.aether("app", "invite", "a", "ben"));
+    const trip = await ben.createSpace("ben's");
+    const joined = await bob.joinSpace(await trip.invite());
+    const guests = async () => (await joined.members()).filter(({ user }) => user.is_guest);
+    await eventually(async () =>
+      assert.deepEqual(await guests(), [{ user: ben.user.get(), role: "admin" }]),
+    );
+    const invites = ({ role, mayInvite, mayInviteGuests }) => [role, mayInvite, mayInviteGuests];
+    await untilTold(trip.status, invites, ["owner", true, false]);
+    await untilTold(joined.status, invites, ["writer", false, true]);
+    await assert.rejects(joined.invite(), /can't invite/);
+    await joined.invite({ guest: "dan" });
+    const isDan = ({ user }) => user.name === "dan";
+    const dan = await eventually(async () => (await trip.members()).find(isDan).user);
+    await assert.rejects(trip.expel(dan), /guest of another node/);
+    await first.aether("app", "uninvite", "a", "ben");
+    await eventually(async () => (await guests()).every(isDan));
   });
 });

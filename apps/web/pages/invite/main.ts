@@ -1,15 +1,48 @@
-// Trades the token in an invite's link for a cookie, and opens the app.
+// Trades the token in an invite's link for a cookie, and opens the app. While the node is away, the
+// service worker serves this page, and the link that the browser has used opens the stored app.
 
+import { toHex } from "../../src/util.js";
 import type { Problem } from "../shared/openapi.js";
 
+/** How long the node may take if the stored app would do. */
+const PATIENCE_MS = 1500;
+/** Where the hash of the last accepted token is. The app can read that, so it isn't the token. */
+const ACCEPTED = "aether invite";
+const AWAY = "The app's node doesn't answer. Open the link again later.";
+
 const say = (text: string) => document.querySelector("p")?.replaceChildren(text);
+const openApp = () => location.replace("/");
+const token = location.hash.slice(1);
+
+async function hashToken(): Promise<string> {
+  const hash = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(token));
+  return toHex(new Uint8Array(hash));
+}
+
+/** Another's link must not open the app as the browser's present user. */
+async function opensStoredApp(): Promise<boolean> {
+  if (!navigator.serviceWorker.controller) return false;
+  const find = (file: string) => caches.match(file, { ignoreSearch: true, ignoreVary: true });
+  const page = (await find("/index.html")) ?? (await find("/"));
+  return Boolean(page) && [null, await hashToken()].includes(localStorage.getItem(ACCEPTED));
+}
+
+async function accept(): Promise<void> {
+  // Pages without HTTPS have no worker and no hashes.
+  const isStored = await opensStoredApp().catch(() => false);
+  // A browser that was invited by an older node doesn't know its link, and so waits for the answer.
+  const isKnown = isStored && localStorage.getItem(ACCEPTED);
+  const timer = isKnown ? setTimeout(openApp, PATIENCE_MS) : undefined;
+  const init = { method: "POST", headers: { authorization: `Bearer ${token}` }, keepalive: true };
+  const answer = await fetch(location.pathname, init).catch(() => undefined);
+  clearTimeout(timer);
+  if (!answer || answer.status >= 500) return isStored ? openApp() : say(AWAY);
+  if (!answer.ok) return say(((await answer.json()) as Problem).detail);
+  await hashToken()
+    .then((hash) => localStorage.setItem(ACCEPTED, hash))
+    .catch(() => {});
+  openApp();
+}
 
 addEventListener("hashchange", () => location.reload());
-try {
-  const headers = { authorization: `Bearer ${location.hash.slice(1)}` };
-  const answer = await fetch(location.pathname, { method: "POST", headers });
-  if (answer.ok) location.replace("/");
-  else say(((await answer.json()) as Problem).detail);
-} catch {
-  say("The app's node doesn't answer. Open the link again later.");
-}
+await accept().catch(() => say(AWAY));

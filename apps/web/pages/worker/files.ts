@@ -3,6 +3,7 @@
 import { blobAddress, fileAddress, readBlob, readFile, type Reader } from "../../src/files/read.js";
 import { FileStore } from "../../src/files/store.js";
 import type { Session } from "../../src/types.js";
+import { downloadOf, inTurn } from "./downloads.js";
 import { SHORT_PATIENCE_MS, ask, unlessSilent } from "./link.js";
 import { decode, finish, storage, type WorkerEvent } from "./scope.js";
 
@@ -25,7 +26,39 @@ async function parse(address: string) {
   return { grant, name: decode(name), blob: blob && decode(blob) };
 }
 
+/** Whether the browser has a file, or an unsent deletion of it. */
+async function isHere({ url }: Request): Promise<boolean> {
+  const { grant, name, blob } = await parse(url);
+  if (blob && (await store.copy(blobAddress(blob)))) return true;
+  if (!grant) return false;
+  const file = fileAddress(grant, blob ? `blobs/${blob}` : name);
+  return (await store.unsent(file)) !== undefined || Boolean(await store.copy(file));
+}
+
+/** Serves a file. All tabs share its download, which also outlasts a reload. */
 export async function serveUserFile(event: WorkerEvent, request: Request): Promise<Response> {
+  const isUrgent = request.headers.has("range") || request.mode === "navigate";
+  if (isUrgent || (await isHere(request))) return read(event, request);
+  const { pathname } = new URL(request.url);
+  const earlier = downloadOf(pathname);
+  if (earlier) return earlier.then(() => read(event, request));
+  return new Promise((resolve) => {
+    const download = async () => {
+      const rest: Promise<unknown>[] = [];
+      const waitUntil = (work: Promise<unknown>) => {
+        rest.push(work);
+        event.waitUntil(work);
+      };
+      const response = read({ waitUntil }, request);
+      resolve(response);
+      await response;
+      await Promise.all(rest);
+    };
+    finish(event, inTurn(pathname, download));
+  });
+}
+
+async function read(event: WorkerEvent, request: Request): Promise<Response> {
   const { grant, name, blob } = await parse(request.url);
   const reader: Reader = {
     store,

@@ -1,16 +1,20 @@
-// Copies of single files, for which the node is asked first: those of drafts, of development servers
-// and of older nodes, and the package's own script.
+// Copies of single files, for which the node is asked first: those of drafts, of development
+// servers and of older nodes, and the node's own files.
 
 import { LONG_PATIENCE_MS, SHORT_PATIENCE_MS, ask, inTime, unlessSilent } from "./link.js";
 import { finish, type WorkerEvent } from "./scope.js";
 
 export const CLIENT = "/_aether/client.js";
+/** The page that a visitor's link leads to, which many keep as their way to the app. */
+const INVITE = ["/_aether/invite", "/_aether/invite.js"];
+const OWN = "aether client";
 /** Earlier workers kept all files here. */
 const LOOSE = "aether";
 
 const pathOf = (url: string) => new URL(url, location.href).pathname;
 const keyOf = (url: string) => location.origin + pathOf(url);
-const cacheOf = (url: string) => (pathOf(url) === CLIENT ? "aether client" : LOOSE);
+export const isNodeFile = (url: string) => [CLIENT, ...INVITE].includes(pathOf(url));
+const cacheOf = (url: string) => (isNodeFile(url) ? OWN : LOOSE);
 
 export async function findLoose(url: string): Promise<Response | undefined> {
   const find = (cacheName: string) => caches.match(keyOf(url), { cacheName, ignoreVary: true });
@@ -26,6 +30,10 @@ export async function keepLoose(url: string, response: Response): Promise<void> 
 
 export const refreshLoose = async (url: string) => keepLoose(url, await ask(url));
 
+export async function keepInvitePage(): Promise<void> {
+  for (const file of INVITE) if (!(await findLoose(file))) await refreshLoose(file);
+}
+
 export const dropLoose = () => caches.delete(LOOSE);
 
 /** Answers from the node, or else with the copy, or else with what `otherwise` finds. */
@@ -40,6 +48,6 @@ export async function serveLoose(
   finish(event, fresh.then(keep));
   const copy = (await findLoose(url)) ?? (await otherwise?.());
   if (!copy) return fresh;
-  const patience = pathOf(url) === CLIENT ? SHORT_PATIENCE_MS : LONG_PATIENCE_MS;
+  const patience = isNodeFile(url) ? SHORT_PATIENCE_MS : LONG_PATIENCE_MS;
   return (await inTime(unlessSilent(patience), fresh)) ?? copy;
 }

@@ -1,12 +1,13 @@
 // The stored versions of the app. Files are kept by path and hash, so versions share those that
-// haven't changed. One row names the version that opens offline, and is written after its last file.
+// haven't changed. One row names the version that opens offline, and is written after its last
+// file.
 
 import { withRange } from "../../src/files/present.js";
 import { FileStore } from "../../src/files/store.js";
 import { coalesce } from "../../src/util.js";
 import { ask } from "./link.js";
 import { essentials, type AppFile, type Listing } from "./listing.js";
-import { CLIENT, dropLoose, findLoose, keepLoose, refreshLoose } from "./loose.js";
+import { CLIENT, dropLoose, findLoose, keepInvitePage, keepLoose, refreshLoose } from "./loose.js";
 import { versionsInUse } from "./pins.js";
 import { storage } from "./scope.js";
 
@@ -28,7 +29,10 @@ const keyOf = (file: AppFile) => `${urlOf(file)}?${file.hash}`;
 const askForListing = (headers = {}) =>
   ask("/_aether/files", { headers, cache: "no-store", signal: AbortSignal.timeout(LISTING_MS) });
 
-/** Returns the files of a release, or `undefined` for a draft. Throws if the node is needed, and away. */
+/**
+ * Returns the files of a release, or `undefined` for a draft. Throws if the node is needed, and
+ * away.
+ */
 export async function releaseOf(version?: string | null): Promise<Listing | undefined> {
   if (!version) return undefined;
   const loading = listings.get(version) ?? loadListing(version);
@@ -79,6 +83,7 @@ export const synchronize = coalesce(() =>
     if (answer.status === 403) return forgetAll();
     if (!answer.ok && answer.status !== 404) return;
     const listing = answer.ok ? ((await answer.json()) as Listing) : undefined;
+    await keepInvitePage().catch(console.warn);
     if (listing && !listing.is_draft) await switchTo(listing);
     else await storage.write([[CURRENT, undefined]]);
     await free();
@@ -125,7 +130,9 @@ async function download(listing: Listing): Promise<void> {
   for (const result of results) if (result.status === "rejected") throw result.reason;
 }
 
-/** Removes all versions but the current one, the `next`, and those of open pages unless `tooLarge`. */
+/**
+ * Removes all versions but the current one, the `next`, and those of open pages unless `tooLarge`.
+ */
 async function free(next?: Listing, tooLarge?: string): Promise<void> {
   const cache = await caches.open(CACHE);
   const [keys, rows] = await Promise.all([cache.keys(), storage.list<Listing>(LISTINGS)]);

@@ -11,6 +11,7 @@ import { type Doc, hasAll, hashesOf, pastOf } from "./history.js";
 import { type Batch, followDeletion, receive, resend } from "./receive.js";
 import { drop, reset, rewriteMisfits } from "./repair.js";
 import type { Replica } from "./replica.js";
+import { Returner } from "./returner.js";
 import { type Refusal, Sender } from "./sender.js";
 import { isOlderNode, routeOf } from "./space.js";
 import type { News } from "./tabs.js";
@@ -45,6 +46,7 @@ interface About {
 
 interface ChangesEvent extends About {
   changes?: string[];
+  receipts?: string[];
   snapshot?: string | null;
   version: string[] | null;
 }
@@ -61,6 +63,7 @@ interface Attempt extends About {
   isOpen?: boolean;
   version?: string[];
   sender?: Sender;
+  returner?: Returner;
   lag?: { hash: string; timer: ReturnType<typeof setTimeout> };
   error?: Error;
 }
@@ -69,7 +72,8 @@ function toBatch(events: ChangesEvent[], version: string[]): Batch {
   const encoded = events.flatMap(({ changes }) => changes ?? []);
   const changes = encoded.map((change) => readChange(fromBase64(change)));
   const parts = events.flatMap(({ snapshot }) => (snapshot ? [fromBase64(snapshot)] : []));
-  return { changes, snapshot: parts.length ? concat(parts) : undefined, version };
+  const receipts = events.flatMap(({ receipts }) => receipts ?? []);
+  return { changes, receipts, snapshot: parts.length ? concat(parts) : undefined, version };
 }
 
 export class Link {
@@ -80,8 +84,8 @@ export class Link {
   readonly actors = new Set<string>();
   readonly #setStatus: (status: DocumentStatus) => void;
   readonly #lostError = new Error(
-    "the node lacks changes that it had before: wait until its peers send them, " +
-      "or call resetDocument()",
+    "the node lacks changes that it had before: edits are kept in this browser " +
+      "until the authors of those changes, or their nodes, are online",
   );
   #attempt?: Attempt;
   #stop?: Stop;
@@ -140,6 +144,7 @@ export class Link {
       const version = this.#attempt?.version;
       if (!version) throw new NodeError(0, "can't reset a document while the node is away");
       this.#attempt?.sender?.stop();
+      this.#attempt?.returner?.stop();
       return reset(replica, version).finally(() => this.#restart());
     });
     await replica.seat.tryLease();
@@ -151,7 +156,8 @@ export class Link {
   #advance(): void {
     const { copy, store, storageError } = this.replica;
     const attempt = this.#attempt;
-    const isAhead = Boolean(attempt?.lost.length);
+    if (attempt?.version) attempt.returner?.advance(attempt.version, attempt.lost);
+    const isAhead = attempt?.returner?.isStuck(attempt.lost) ?? Boolean(attempt?.lost.length);
     if (!attempt?.error) attempt?.sender?.advance(attempt.lost);
     const unsent = copy.unsent.size;
     const isCurrent = Boolean(attempt?.version);
@@ -172,6 +178,7 @@ export class Link {
     const old = this.#attempt;
     old?.stop?.();
     old?.sender?.stop();
+    old?.returner?.stop();
     clearTimeout(old?.lag?.timer);
     this.#attempt = undefined;
     if (this.online.get() && !this.replica.isClosed) {
@@ -185,7 +192,7 @@ export class Link {
   #follow(attempt: Attempt): void {
     const { space, address } = this.replica.store;
     const since = `&since=${attempt.since.slice(0, MAX_HEADS).join()}`;
-    const query = isOlderNode(space) ? since : `${since}&snapshot=true`;
+    const query = isOlderNode(space) ? since : `${since}&snapshot=true&receipts=true`;
     const events: ChangesEvent[] = [];
     const failed = (error: Error) => {
       attempt.error = error;
@@ -225,7 +232,10 @@ export class Link {
     if (!previous && isWhole) await this.#settle(attempt, batch.version);
     if (attempt !== this.#attempt) return;
     attempt.version = batch.version;
-    if (!previous && this.#isSameDocument(attempt)) attempt.sender = this.#newSender(attempt);
+    if (!previous && this.#isSameDocument(attempt)) {
+      attempt.sender = this.#newSender(attempt);
+      attempt.returner = new Returner(replica, () => this.#advance());
+    }
     this.#compare(attempt, previous);
     this.#advance();
   }

@@ -13,11 +13,12 @@ import type { Unsent } from "./store.js";
 export interface Batch {
   changes: Change[];
   snapshot?: Uint8Array;
+  receipts: string[];
   version: A.Heads;
 }
 
 /** Applies and stores a batch, unless the copy has dropped changes that it builds on. */
-export async function receive(replica: Replica, { changes, snapshot, version }: Batch) {
+export async function receive(replica: Replica, { changes, snapshot, receipts, version }: Batch) {
   const { copy } = replica;
   if (hasAll(copy.doc, version)) snapshot = undefined;
   if (snapshot) {
@@ -32,7 +33,8 @@ export async function receive(replica: Replica, { changes, snapshot, version }: 
     copy.doc = apply(copy.doc, fresh);
     const removed = copy.syncedAt(version);
     copy.forget(removed);
-    void replica.write({ snapshot, received: inCausalOrder([...removed, ...fresh]), removed });
+    const received = inCausalOrder([...removed, ...fresh]);
+    void replica.write({ snapshot, received, receipts, removed });
     replica.show();
   };
   if (rivalsOf(copy.doc, copy.unknown(changes)).length) await makeRoom(replica, changes, take);
@@ -52,7 +54,9 @@ export async function followDeletion(replica: Replica, generation: number, batch
   await enterGeneration(replica, generation, isDeleted);
 }
 
-/** Counts as unsent again what this user wrote in this browser, of changes that the node has lost. */
+/**
+ * Counts as unsent again what this user wrote in this browser, of changes that the node has lost.
+ */
 export function resend(replica: Replica, lost: Outline[]): void {
   const { copy, store } = replica;
   const owner = store.space.context.session().lanes;

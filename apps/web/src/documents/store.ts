@@ -8,12 +8,14 @@
 // | `retired/ID/ACTOR` | set if changes of the actor were dropped, which may come back |
 // | `moves/ID/` | what became of the changes that were rewritten last |
 // | `generation/ID/` | how many documents of this name were deleted before this one |
+// | `receipts/ID/RECEIPT` | when the node gave this receipt for received changes |
 // | `authors/ID/` | the users of the actors |
 
 import { newId } from "../util.js";
 import type { Address } from "./address.js";
 import { type Change, concat, readChange } from "./change.js";
 import { exclusively } from "./locks.js";
+import { readReceipt, type Receipt, withReceipts } from "./receipts.js";
 import type { Move } from "./rewrite.js";
 import type { Lane } from "./seat.js";
 import { keyOf, type SpaceAccess } from "./space.js";
@@ -46,6 +48,7 @@ export interface StoredChange extends Envelope {
 /** One atomic write. `added` and `removed` are unsent changes. */
 export interface Update {
   received?: Change[];
+  receipts?: string[];
   snapshot?: Uint8Array;
   /** The snapshot replaces the pieces that were read last. */
   isWhole?: boolean;
@@ -76,6 +79,7 @@ export class Store {
   readonly retired = new Set<string>();
   #rewrites: Move[][] = [];
   #pieces: string[] = [];
+  #receipts: Receipt[] = [];
 
   constructor(
     readonly space: SpaceAccess,
@@ -100,12 +104,14 @@ export class Store {
     // Changes move from the first list to the second, so this order misses none.
     const unsent = await this.#list<StoredChange>("outgoing");
     const pieces = await this.#list<Uint8Array>("received");
-    const [generation = 0, rewrites = [], writers, retired] = await Promise.all([
+    const [generation = 0, rewrites = [], writers, retired, receipts] = await Promise.all([
       this.#storage.get<number>(this.#key("generation")),
       this.#storage.get<Move[][]>(this.#key("moves")),
       this.#list<Lane>("writers"),
       this.#list<true>("retired"),
+      this.readReceipts(),
     ]);
+    this.#receipts = receipts;
     for (const [actor, lane] of writers) this.writers.set(actor, lane);
     for (const [actor] of retired) this.retired.add(actor);
     this.#rewrites = rewrites;
@@ -116,6 +122,11 @@ export class Store {
       unsent: unsent.map(([, stored]) => toUnsent(stored)),
       generation,
     };
+  }
+
+  async readReceipts(): Promise<Receipt[]> {
+    const rows = await this.#list<number>("receipts");
+    return rows.sort(([, one], [, other]) => one - other).map(([text]) => readReceipt(text));
   }
 
   async readPiece(key: string): Promise<Uint8Array | undefined> {
@@ -158,6 +169,7 @@ export class Store {
       const bytes = snapshot ?? concat(received?.map(({ bytes }) => bytes) ?? []);
       entries.set(this.#key("received") + piece, bytes);
     }
+    if (update.receipts?.length) this.#addReceipts(update.receipts, entries);
     if (!entries.size) return;
     this.isKnown = true;
     const news = { piece, added: added.map(({ hash }) => hash) };
@@ -177,6 +189,16 @@ export class Store {
   /** Runs work while no other tab drops or rewrites changes of this document. */
   lock(work: () => Promise<void>): Promise<void> {
     return exclusively(this.#storage, this.#key("history"), work);
+  }
+
+  #addReceipts(added: string[], entries: Map<string, unknown>): void {
+    const prefix = this.#key("receipts");
+    const outdated = new Set(this.#receipts);
+    this.#receipts = withReceipts(this.#receipts, added);
+    for (const receipt of this.#receipts) {
+      if (!outdated.delete(receipt)) entries.set(prefix + receipt.text, Date.now());
+    }
+    for (const { text } of outdated) entries.set(prefix + text, undefined);
   }
 
   /** The dash sorts a snapshot before the other pieces, which loads fastest. */

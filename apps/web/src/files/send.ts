@@ -3,28 +3,33 @@
 // Before a write is first sent, it is marked with the file that it replaces. A write that is found
 // marked may have arrived, so it is repeated only if the node still has that file.
 
-import { request } from "../connection.js";
-import { INVALID, positionOf, type News, type Sender, type Write } from "../outbox.js";
+import { fatesOf } from "../kept/replay.js";
+import { KeptStore } from "../kept/store.js";
+import { INVALID, mapPath, positionOf } from "../outbox.js";
+import type { News, Receipted, Sender, Write } from "../outbox.js";
 import type { ClientContext } from "../session.js";
 import { NodeError } from "../types.js";
-import { findGrant } from "../wants.js";
-import { fileAddress } from "./read.js";
 import { lookUp, tagOf, type Row } from "./rows.js";
 import { UPLOADS, contentOf, removalOf, uploadsOf, type FileStore } from "./store.js";
+import { transfer } from "./transfer.js";
+
+const MAX_KEPT = 2000;
 
 const keyOf = ({ space, key }: Write) => ({ space, name: key });
 
 export function fileSender(
   context: ClientContext,
   store: FileStore,
+  keptBytes: number,
   warn: (error: Error) => void,
 ): Sender {
   const { storage, routes } = context;
+  const kept = new KeptStore(context, UPLOADS, { count: MAX_KEPT, bytes: keptBytes });
   const settle = async (write: Write): Promise<News> => {
     const content = await storage.get<Blob>(contentOf(write.id));
     try {
       if (write.value && !content) throw new NodeError(400, "the browser has lost its content");
-      const value = await send(context, store, write, content);
+      const value = await send(context, { store, kept }, write, content);
       return ["acknowledged", [{ ...write, value }]];
     } catch (error) {
       const { status, message } = error as NodeError;
@@ -39,6 +44,7 @@ export function fileSender(
     }
   };
   return {
+    kept,
     prefix: UPLOADS,
     channel: "aether files",
     maxUnsent: 10_000,
@@ -63,10 +69,16 @@ export function fileSender(
   };
 }
 
+interface Stores {
+  store: FileStore;
+  kept: KeptStore;
+}
+
 /** Makes a write count, and returns the file that then has its name. */
-async function send(context: ClientContext, store: FileStore, write: Write, content?: Blob) {
+async function send(context: ClientContext, { store, kept }: Stores, write: Write, content?: Blob) {
   const key = keyOf(write);
-  const { instance } = context.session();
+  const session = context.session();
+  const { instance } = session;
   const mark = (sent?: Write["sent"]) =>
     context.storage.write([[write.id, Object.assign(write, { sent })]]);
   const [position, found] = await Promise.all([
@@ -74,36 +86,47 @@ async function send(context: ClientContext, store: FileStore, write: Write, cont
     lookUp(context, key),
   ]);
   const earlier = write.sent;
-  if (earlier?.instance === instance && earlier.replaces !== found?.id) {
+  const hasChanged = earlier?.instance === instance && earlier.replaces !== found?.id;
+  // A restore from a backup also changes what a name has.
+  if (
+    hasChanged &&
+    position >= earlier.position &&
+    !(await hasLostPrevious(context, kept, write))
+  ) {
+    const mayBeOwn = found?.size === content?.size;
+    const receipt = mayBeOwn ? await currentReceipt(context, write.space) : undefined;
+    await kept.keep(
+      [{ ...write, value: found }],
+      { session, receipt, isDoubtful: true },
+      [],
+      content,
+    );
     await store.drop([key]);
     return found;
   }
   await mark({ instance, position, replaces: found?.id });
-  const row = await transfer(context, write, content).catch(async (error: NodeError) => {
+  const sending = transfer<Row>(context, key, content);
+  const { body, receipt } = await sending.catch(async (error: NodeError) => {
     // This attempt is known not to count.
     if (error.status === 403 || error.status === 507) await mark(earlier);
     throw error;
   });
+  const row = body && { id: body.id, size: body.size, media_type: body.media_type };
+  await kept.keep([{ ...write, value: row }], { session, receipt }, removalOf([write.id]), content);
   if (!row || !content) await store.drop([key]);
   else await store.keep(key, tagOf(row), new Blob([content], { type: row.media_type }));
   return row;
 }
 
-async function transfer(context: ClientContext, write: Write, body?: Blob) {
-  const { route } = fileAddress(findGrant(context.session(), "space", write.space), write.key);
-  const { online, isConnecting } = context.routes;
-  // An upload may take any time, so it is the socket that notices a dead link.
-  const ending = new AbortController();
-  const stop = isConnecting.subscribe(() =>
-    queueMicrotask(() => online.get() || isConnecting.get() || ending.abort()),
-  );
-  try {
-    const init = { method: body ? "PUT" : "DELETE", body, signal: ending.signal };
-    const answer = await request(context.at, route, { ...init, cache: "no-store" });
-    if (!body) return undefined;
-    const { id, size, media_type } = (await answer.json()) as Row;
-    return { id, size, media_type };
-  } finally {
-    stop();
-  }
+/** Whether the node has lost this browser's previous write to a name. */
+async function hasLostPrevious(context: ClientContext, kept: KeptStore, write: Write) {
+  const previous = await kept.get(kept.rowOf(write));
+  if (!previous || !context.session().user) return false;
+  return (await fatesOf(context, write.space, [previous])).get(previous.receipt) !== "stored";
+}
+
+/** Returns a receipt for all that the node has written, which an empty batch for any map gets. */
+async function currentReceipt({ routes }: ClientContext, space: string) {
+  const route = `${mapPath({ space, map: "files" })}?receipt=true`;
+  return (await routes.call<Receipted>("POST", route, { put: {}, remove: [] }))?.receipt;
 }

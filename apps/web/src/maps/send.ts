@@ -3,15 +3,19 @@
 // Before a batch is first sent, it is marked with the space's position at the node. A batch that is
 // found marked may have arrived, so the node is told to skip the keys that have changed since.
 
+import { KeptStore } from "../kept/store.js";
 import { INVALID, mapPath, positionOf } from "../outbox.js";
-import type { News, Sender, Write } from "../outbox.js";
+import type { News, Receipted, Sender, Write } from "../outbox.js";
 import type { Context, NodeError } from "../types.js";
 
 export const WRITES = "write/";
 const MAX_BATCH = 200;
+const KEPT = { count: 10_000, bytes: 16 << 20 };
 
 export function mapSender(context: Context, warn: (error: Error) => void): Sender {
+  const kept = new KeptStore(context, WRITES, KEPT);
   return {
+    kept,
     prefix: WRITES,
     channel: "aether",
     maxUnsent: 100_000,
@@ -26,8 +30,8 @@ export function mapSender(context: Context, warn: (error: Error) => void): Sende
       const sendMap = async (all: Write[]) => {
         const marked = all.filter((write) => write.sent);
         const fresh = all.filter((write) => !write.sent);
-        await send(context, marked, announce, warn);
-        while (fresh.length) await send(context, fresh.splice(0, MAX_BATCH), announce, warn);
+        await send(kept, marked, announce, warn);
+        while (fresh.length) await send(kept, fresh.splice(0, MAX_BATCH), announce, warn);
       };
       const results = await Promise.allSettled([...byMap.values()].map(sendMap));
       for (const result of results) if (result.status === "rejected") throw result.reason;
@@ -37,35 +41,45 @@ export function mapSender(context: Context, warn: (error: Error) => void): Sende
 
 /** Sends writes to one map. Either none of them is marked, or all have the same mark. */
 async function send(
-  context: Context,
+  kept: KeptStore,
   batch: Write[],
   announce: (news: News) => void,
   warn: (error: Error) => void,
 ): Promise<void> {
+  const { context } = kept;
   const { storage, routes } = context;
   const [first] = batch;
   if (!first) return;
   const mark = (sent?: Write["sent"]) =>
     storage.write(batch.map((write) => [write.id, Object.assign(write, { sent })]));
-  const { instance } = context.session();
+  const session = context.session();
+  const { instance } = session;
   const query =
-    first.sent?.instance === instance ? `?unless_changed_after=${first.sent.position}` : "";
+    first.sent?.instance === instance ? `&unless_changed_after=${first.sent.position}` : "";
   if (!query) await mark({ instance, position: await positionOf(context, first.space) });
   const latest = new Map(batch.map((write) => [write.key, write.value]));
   const remove = [...latest.keys()].filter((key) => latest.get(key) === undefined);
-  let outcome: News[0] = "acknowledged";
+  const removal = batch.map(({ id }): [string, unknown] => [id, undefined]);
+  const body = { put: Object.fromEntries(latest), remove };
+  let answer: Receipted;
   try {
-    await routes.call("POST", mapPath(first) + query, { put: Object.fromEntries(latest), remove });
+    answer = await routes.call<Receipted>("POST", `${mapPath(first)}?receipt=true${query}`, body);
   } catch (error) {
     if (!INVALID.includes((error as NodeError).status)) throw error;
     if (batch.length > 1) {
       await mark();
-      for (const write of batch) await send(context, [write], announce, warn);
+      for (const write of batch) await send(kept, [write], announce, warn);
       return;
     }
-    outcome = "dropped";
     warn(new Error(`the node refused "${first.key}": ${error}`, { cause: first }));
+    await storage.write(removal);
+    return announce(["dropped", batch]);
   }
-  await storage.write(batch.map((write) => [write.id, undefined]));
-  announce([outcome, batch]);
+  // The node may have skipped any key of a repeated batch.
+  await kept.keep(
+    batch,
+    { session, receipt: answer?.receipt, isDoubtful: Boolean(query) },
+    removal,
+  );
+  announce(["acknowledged", batch]);
 }

@@ -9,7 +9,7 @@ export interface Notice {
 }
 
 /** The bar shows the first of these that has a notice. */
-const SUBJECTS = ["error", "access", "update"] as const;
+const SUBJECTS = ["error", "access", "lost", "update"] as const;
 type Subject = (typeof SUBJECTS)[number];
 
 const BAR =

@@ -9,8 +9,9 @@ import { journal, node, space } from "./journal";
 export function App() {
   const user = useLive(node.user);
   const isOnline = useLive(node.online);
+  const unsent = useLive(node.unsent);
   const update = useLive(node.update);
-  const { mayWrite, mayInvite } = useLive(space.status);
+  const { mayWrite, mayInviteGuests } = useLive(space.status);
   const { error } = useLive(documentStatus(journal));
   return (
     <>
@@ -20,9 +21,10 @@ export function App() {
           <small>
             {user && `You are ${user.name} · `}
             {isOnline ? "Online" : "Offline"}
+            {unsent > 0 && ` · Pictures to send: ${unsent}`}
           </small>
         </div>
-        {mayInvite && !user?.is_guest && <Invite />}
+        {mayInviteGuests && <Invite />}
       </header>
       {update && (
         <p className="note row" role="status">

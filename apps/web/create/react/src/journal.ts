@@ -29,7 +29,8 @@ export async function addEntry(text: string, picture?: File): Promise<void> {
   const entry: Entry = { id: newId(), text, writtenAt: Date.now() };
   if (picture) {
     entry.picture = `pictures/${entry.id}`;
-    await space.files.put(entry.picture, picture);
+    // The entry must not wait for the upload, which any tab can finish.
+    await space.files.put(entry.picture, picture, { wait: false });
   }
   journal.change(({ entries }) => entries.unshift(entry));
 }
