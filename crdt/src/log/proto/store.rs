@@ -23,6 +23,7 @@ mod layout;
 mod lost;
 mod overwrites;
 mod pages;
+mod pinned_fork;
 mod private;
 mod restated;
 mod revocation;

@@ -1,6 +1,11 @@
 //! Devices whose disks are rolled back to a snapshot, unnoticed, and which then fork their feeds.
 
-use aether_crdt::proto::{entry::Draft, id::Position, map::Action, replica::Input};
+use aether_crdt::proto::{
+    entry::Draft,
+    id::Position,
+    map::Action,
+    replica::{Change, Input},
+};
 
 use super::{
     device::{Device, SETTING, Setting, map},
@@ -78,6 +83,33 @@ fn both_branches_and_all_that_was_built_on_them_stay_once() {
         }
         network.devices[OWNER].write('g');
         assert_healed(&mut network, &[OWNER, PHONE, FRIEND, ADMIN], "abcdefgxy");
+        network.change(OWNER, PHONE, Change::Remove);
+        assert_healed(&mut network, &[OWNER, FRIEND, ADMIN], "abcdefgxy");
+    }
+}
+
+#[test]
+fn an_edit_on_one_branch_stays_once_when_its_author_is_removed() {
+    // Who has both branches at the removal. If the phone has, it has healed its fork.
+    for (case, knows) in (0..cases()).flat_map(|case| [PHONE, OWNER, FRIEND].map(|by| (case, by))) {
+        let mut network = Network::new();
+        network.devices[PHONE].write('a');
+        let copy = snapshot(&mut network, PHONE);
+        network.devices[PHONE].write('b');
+        network.meet(PHONE, OWNER);
+        network.meet(PHONE, FRIEND);
+        roll_back(&mut network, PHONE, copy);
+        network.devices[PHONE].edit(map(), Action::Put(vec![case]));
+        if knows == PHONE {
+            assert_healed(&mut network, &[OWNER, PHONE], "ab");
+        } else {
+            let archive = network.devices[PHONE].replica.base_mut().clone();
+            network.devices[knows].import(archive);
+            network.rest();
+            assert!(network.devices[knows].letters().contains('a'));
+        }
+        network.change(OWNER, PHONE, Change::Remove);
+        assert_healed(&mut network, &[OWNER, FRIEND], "ab");
     }
 }
 

@@ -67,7 +67,7 @@ impl LogReader {
             document,
             own_feed,
             own: Some(Vec::new()),
-            branches: BranchFilter::default(),
+            branches: BranchFilter::of(document),
             at: Position::ZERO,
             missing: BTreeSet::new(),
             is_full: false,

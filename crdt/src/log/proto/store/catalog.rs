@@ -1,6 +1,9 @@
 //! The in-memory catalog of feeds.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::BTreeMap,
+    ops::{Range, RangeInclusive},
+};
 
 use aether_core::PublicKey;
 
@@ -62,6 +65,11 @@ impl Catalog {
         let (author, first) = (*author, FeedId { author: *author, incarnation: 0 });
         let feeds = self.index.range(first..).map(|(feed, _)| *feed);
         feeds.take_while(move |feed| feed.author == author)
+    }
+
+    /// The feeds in a range of ids.
+    pub(super) fn range(&self, ids: RangeInclusive<FeedId>) -> impl Iterator<Item = &FeedRecord> {
+        self.index.range(ids).map(|(_, local)| self.at(*local))
     }
 
     /// The feed with this local number.

@@ -37,7 +37,7 @@ pub(crate) fn visit_entries<B: Base>(
     document: Collection,
     mut visit: impl FnMut(Position, &Entry, Source),
 ) -> Result<(), B::Error> {
-    let mut branches = BranchFilter::default();
+    let mut branches = BranchFilter::of(document);
     let mut assembler = Assembler::default();
     let mut copied = BTreeSet::new();
     for found in changes(rows, &document, Position::ZERO) {

@@ -2,8 +2,8 @@
 //!
 //! Automerge accepts one change per actor and sequence number, but an author that forked has signed
 //! two. So only one branch of a forked feed is [applied](BranchFilter) to documents: the one whose
-//! first entry has the smaller hash, or the first of the pinned chains. All branches are retained,
-//! and replicas with the same entries choose the same one.
+//! first entry has the smaller hash, or one of the [pinned chains](super::pinned_fork). All
+//! branches are retained, and replicas with the same entries choose the same one.
 //!
 //! A *file* is a snapshot of a document at a position, for fast loading. It is deleted when one of
 //! its entries no longer applies to the document.
@@ -12,11 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aether_core::Hash;
 
-use super::{EntryStore, layout, restore};
+use super::{
+    EntryStore, layout,
+    lost::may_rescue,
+    pinned_fork::{Choice, PinnedFork, chain},
+    restore,
+};
 use crate::log::proto::{
     entry::{Collection, Entry, Header, Kind},
     feed::{Feed, Shape, Tip},
-    id::Position,
+    id::{FeedId, Position},
     rows::{Base, Rows},
 };
 
@@ -67,7 +72,9 @@ pub fn file_row(document: &Collection) -> Vec<u8> {
 /// answer for an entry is valid until the documents that the entry changes are rebuilt.
 #[derive(Clone, Debug, Default)]
 pub struct BranchFilter {
+    document: Option<Collection>,
     forked: BTreeMap<u32, CountedBranch>,
+    pinned: BTreeMap<u32, Choice>,
 }
 
 /// The point at which a feed forks, and the hash that identifies the branch applied to documents.
@@ -88,6 +95,11 @@ struct CountedBranch {
 }
 
 impl BranchFilter {
+    /// Returns the filter for one document.
+    pub(crate) fn of(document: Collection) -> Self {
+        Self { document: Some(document), ..Self::default() }
+    }
+
     /// Whether a retained entry is applied to documents. Costs one lookup and, once per forked
     /// feed, one for each entry above the fork.
     ///
@@ -101,7 +113,13 @@ impl BranchFilter {
     ) -> Result<bool, B::Error> {
         let row = layout::feed(local);
         let Some(value) = rows.get(&row)? else { return Ok(true) };
-        let (_, _, _, feed) = layout::read_feed(&row, &value);
+        let (_, id, _, feed) = layout::read_feed(&row, &value);
+        if let Some(fork) = PinnedFork::of(id, &feed) {
+            if self.pinned.get(&local).is_none_or(|choice| choice.fork != fork) {
+                self.pinned.insert(local, fork.choose(rows, local, self.document)?);
+            }
+            return Ok(self.pinned[&local].has(header));
+        }
         let Some((fork, tip)) = counted_branch(&feed) else { return Ok(true) };
         let known = self.forked.get(&local).is_some_and(|branch| branch.fork == fork);
         if !known {
@@ -115,15 +133,8 @@ impl BranchFilter {
 }
 
 impl CountedBranch {
-    fn read<B: Base>(rows: &B, local: u32, fork: Fork, mut tip: Tip) -> Result<Self, B::Error> {
-        let mut above = BTreeSet::new();
-        while tip.number > fork.trunk {
-            // A concurrent reader may reach an evicted entry.
-            let Some(value) = rows.get(&layout::header(local, tip))? else { break };
-            above.insert(tip.hash);
-            let Some(parent) = restore(layout::read_header(&value).1).parent() else { break };
-            tip = Tip { number: parent.number, hash: parent.hash };
-        }
+    fn read<B: Base>(rows: &B, local: u32, fork: Fork, tip: Tip) -> Result<Self, B::Error> {
+        let above = chain(rows, local, fork.trunk, tip)?.into_iter().collect();
         Ok(Self { fork, above, beside: BTreeSet::new() })
     }
 
@@ -149,19 +160,14 @@ impl CountedBranch {
     }
 }
 
-/// Returns the branch that is applied to documents, and its tip, if the feed has several branches.
+/// Returns the branch that is applied to documents, and its tip, if an open feed has several.
 fn counted_branch(feed: &Feed) -> Option<(Fork, Tip)> {
     match feed.shape() {
         Shape::Open(branches) => {
             let [first, _] = branches.fork()?;
             Some((Fork { trunk: branches.trunk().number, head: first.head }, first.tip))
         }
-        Shape::Pinned(chains) => {
-            let mut tips = chains.tips();
-            let first = tips.next()?;
-            let fork = Fork { trunk: chains.base().number, head: first.hash };
-            tips.next().map(|_| (fork, first))
-        }
+        Shape::Pinned(_) => None,
     }
 }
 
@@ -182,8 +188,16 @@ impl<R: Rows> EntryStore<R> {
         for document in of(entry) {
             self.rows.put(layout::change(document, at), layout::order_value(local, tip))?;
             self.note_dependents(entry, *document)?;
+            if self.may_rescue_pinned_fork(&entry.header().feed()) {
+                self.make_stale(document)?;
+            }
         }
         Ok(())
+    }
+
+    fn may_rescue_pinned_fork(&self, feed: &FeedId) -> bool {
+        let mut related = self.catalog.range(may_rescue(feed));
+        related.any(|known| PinnedFork::of(known.id, known.feed()).is_some())
     }
 
     /// Removes an entry from the document indexes.
@@ -198,8 +212,8 @@ impl<R: Rows> EntryStore<R> {
     /// now applies. Reads all those entries. A Byzantine author can't trigger this often: each time
     /// requires a smaller hash or an earlier fork.
     pub(super) fn recount(&mut self, local: u32) -> Result<(), R::Error> {
-        let Some((fork, _)) = counted_branch(self.at(local).feed()) else { return Ok(()) };
-        for node in self.nodes(local, fork.trunk.saturating_add(1), u64::MAX)?.iter() {
+        let Some(evidence) = self.at(local).feed().evidence() else { return Ok(()) };
+        for node in self.nodes(local, evidence.number(), u64::MAX)?.iter() {
             let Some(entry) = self.entry(local, node.tip())? else { continue };
             for document in of(&entry) {
                 self.make_stale(document)?;

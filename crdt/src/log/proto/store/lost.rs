@@ -8,7 +8,10 @@
 //! A change that is lost to two forks is rewritten for one, and the result for the other. The fork
 //! whose author has begun goes first, or else the one of the smaller feed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
 use aether_core::Domain;
 
@@ -48,9 +51,15 @@ impl LosingBranch {
     }
 
     /// Whether another feed of the same author can be one of the rescue feeds.
-    pub(crate) const fn may_rescue_in(&self, feed: &FeedId) -> bool {
-        feed.incarnation >> 24 == self.feed.incarnation >> 24
+    pub(crate) fn may_rescue_in(&self, feed: &FeedId) -> bool {
+        may_rescue(&self.feed).contains(feed)
     }
+}
+
+/// Returns the range that has a feed and all of its rescue feeds.
+pub(super) const fn may_rescue(feed: &FeedId) -> RangeInclusive<FeedId> {
+    let first = FeedId { incarnation: feed.incarnation & !0xff_ffff, ..*feed };
+    first..=FeedId { incarnation: feed.incarnation | 0xff_ffff, ..*feed }
 }
 
 /// What one document has lost to one fork.
