@@ -16,6 +16,8 @@ const { AETHER_SEEDS = "1..2", AETHER_BROWSER = "chromium" } = process.env;
 assert.match(AETHER_SEEDS, /^\d+(\.\.\d+)?$/, "AETHER_SEEDS must be like 7 or 1..200");
 const [FIRST, LAST = FIRST] = AETHER_SEEDS.split("..").map(Number);
 const BURSTS = 24;
+/** A space takes a member back at most so many times. */
+const SEEDS_PER_WORLD = 16;
 const FIRST_KEY = 0x4e00;
 const BLOCK = "\ufffc";
 
@@ -222,6 +224,7 @@ test(`${AETHER_BROWSER}: all editors end alike, with each permitted keystroke on
   };
   t.after(endWorld);
   for (let seed = FIRST; seed <= LAST; seed++) {
+    if (seed % SEEDS_PER_WORLD === 0) await endWorld();
     world ??= await startWorld({ after: (cleanup) => cleanups.push(cleanup) });
     await t.test(`seed ${seed}`, async () => {
       const history = new History(world, seed);
