@@ -35,7 +35,7 @@ async fn every_route_is_described_and_answers() {
     let paths: Vec<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
     // Skip routes that this generic check doesn't fit. Blob routes reject a bad id first, and an
     // empty body is a valid blob but not a valid archive. No app, space, map, group, ledger,
-    // chain, site or broker exists yet, `namesakes` needs a name, and `gather` a path.
+    // chain, site, person or broker exists yet, `namesakes` needs a name, and `gather` a path.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
         let described = document["paths"][path].to_string();
@@ -45,6 +45,7 @@ async fn every_route_is_described_and_answers() {
             || path.ends_with("/gather")
             || path.starts_with("/v1/blobs")
             || path.starts_with("/v1/cdn")
+            || path == "/v1/person"
             || path.contains("{app}")
             || path.contains("{space}")
             || path.contains("{map}")
