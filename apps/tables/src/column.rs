@@ -3,18 +3,21 @@
 
 use std::{collections::BTreeMap, net::Ipv4Addr};
 
+use minicbor::{Decode, Encode};
 use serde_json::{Value, json};
 
 use crate::{exact_json, text::Diagnostic};
 
 /// A decimal separator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
 #[non_exhaustive]
+#[rustfmt::skip]
 pub enum Decimal {
     /// `1.5`
-    Point,
+    #[n(0)] Point,
     /// `1,5`
-    Comma,
+    #[n(1)] Comma,
 }
 
 impl Decimal {
@@ -76,6 +79,8 @@ pub(crate) struct Column {
     no_json: Option<Cell>,
     no_bool: Option<Cell>,
     number: Option<Cell>,
+    /// A number with a currency or a percent sign.
+    amount: Option<Cell>,
     /// A JSON string, array or object, which shows that JSON is intended.
     json: Option<Cell>,
     /// A number whose value depends on the decimal separator.
@@ -119,6 +124,13 @@ impl Column {
             Ok(_) => {}
             Err(_) => keep(&mut self.no_json),
         }
+        let bare = cell.trim().trim_matches(['$', '€', '£', '¥', '%']);
+        if self.amount.is_none()
+            && bare != cell.trim()
+            && [Decimal::Point, Decimal::Comma].iter().any(|mark| number(bare, *mark).is_some())
+        {
+            keep(&mut self.amount);
+        }
         if boolean(cell).is_none() {
             keep(&mut self.no_bool);
         }
@@ -141,6 +153,11 @@ impl Column {
             [Some(_), None] => Some(Decimal::Comma),
             _ => None,
         }
+    }
+
+    /// Whether a number depends on the decimal separator, and no other in the column settles it.
+    pub(crate) const fn is_ambiguous(&self) -> bool {
+        self.ambiguous.is_some() && matches!(self.no_number, [None, None])
     }
 
     /// Whether the cells could all be numbers, but look like versions.
@@ -196,6 +213,11 @@ impl Column {
                     "{cell:?} is not a number, so {number} and the rest of the column are \
                      imported as text"
                 );
+                Some(Diagnostic::new(*at, why))
+            }
+            (Kind::Text, None, _) => {
+                let (at, cell) = self.amount.as_ref()?;
+                let why = format!("{cell:?} has a unit, so the column is imported as text");
                 Some(Diagnostic::new(*at, why))
             }
             (Kind::Number(_) | Kind::Json, _, Some(((at, cell), number))) => {

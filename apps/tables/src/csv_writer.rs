@@ -53,6 +53,34 @@ pub(crate) fn needs_escape(text: &str) -> bool {
     text.is_empty() || text != text.trim() || text.starts_with(['=', '+', '-', '@'])
 }
 
+/// Writes a row of numbers and texts. A text that a spreadsheet would evaluate gets an apostrophe.
+///
+/// # Errors
+/// Writing to the output failed.
+pub fn write_safe_row(out: &mut impl Write, cells: &[impl AsRef<[u8]>]) -> io::Result<()> {
+    let mut line = Vec::new();
+    for cell in cells.iter().map(AsRef::as_ref) {
+        let text = String::from_utf8_lossy(cell);
+        let is_number =
+            || text.ends_with(|c: char| c.is_ascii_digit()) && text.parse::<f64>().is_ok();
+        let is_formula = text.starts_with(['\t', '\r', '+'])
+            || (text.trim_start().starts_with(['=', '+', '-', '@']) && !is_number());
+        // A spreadsheet may expect another separator, and an empty line would be no row.
+        let needs_quotes = text.contains([',', ';', '\t', '"', '\r', '\n'])
+            || text != text.trim()
+            || (text.is_empty() && cells.len() == 1);
+        let quote = needs_quotes.then_some(b'"');
+        line.extend(quote.into_iter().chain(is_formula.then_some(b'\'')));
+        for byte in cell {
+            line.extend(quote.filter(|quote| quote == byte).into_iter().chain([*byte]));
+        }
+        line.extend(quote.into_iter().chain([b',']));
+    }
+    line.pop();
+    line.push(b'\n');
+    out.write_all(&line)
+}
+
 /// Unwraps the underlying I/O error, so that a broken pipe is recognized as such.
 fn io_error(error: csv::Error) -> io::Error {
     match error.into_kind() {

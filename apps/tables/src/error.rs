@@ -50,7 +50,7 @@ pub enum Error {
     #[error(
         "expected the columns key and value, found {}: select the key column, as in \
          --key-column {}; the value is then the whole row, or the cell in --value-column. If the \
-         table has no header row, add one",
+         table has no header row, add one, or pass --columns",
         found.join(", "),
         first_as_argument(found)
     )]
@@ -68,6 +68,18 @@ pub enum Error {
         /// What is wrong, and how to fix it.
         message: String,
     },
+    /// The input is in this binary format.
+    #[error("the file is {0}, not text: convert it to CSV or JSON Lines")]
+    Binary(&'static str),
+    /// A line or a row is too long.
+    #[error(
+        "line too long: the limit is {} bytes; is the data binary, or a quote never closed?",
+        crate::scan::MAX_LINE_BYTES
+    )]
+    LineTooLong,
+    /// One of the [hints](crate::Hints) is invalid, or doesn't fit the table.
+    #[error("{0}")]
+    InvalidHint(String),
 }
 
 /// Returns the first name, in quotes if a shell needs them.

@@ -5,10 +5,11 @@
 //! - **Ambiguous input is an error** that names the line, and surprising input is a warning.
 //! - **Numbers are exact**: one that can't be stored as written is never silently truncated.
 //!
-//! In reading order: [`Text`] decodes a file; [`Table`] finds the table in it and yields an
-//! [`Entry`] for each row; [`csv_writer`] writes tables; [`exact_json`] parses JSON. All I/O is
-//! blocking. Some messages name the flags of `aether map import`, which correspond to [`Options`]
-//! and [`Encoding`]. For tables that are too large to copy, there are [`Decoder`] and [`Layout`].
+//! Imports, jobs and pipelines read alike: a [`Decoder`] decodes a file, [`Form::detect`] decides
+//! what the [`Hints`] leave open, the form's [`Dialect`] finds each [`Row`], and [`Form::fit`]
+//! checks it. On top of these, [`Table`] infers types in a [`Text`] and yields an [`Entry`] for
+//! each row. [`csv_writer`] writes tables, and [`exact_json`] parses JSON. All I/O is blocking.
+//! Messages name the flags of `aether`, which correspond to [`Hints`] and [`Options`].
 //!
 //! ```
 //! use aether_tables::{Options, Table, Text};
@@ -28,18 +29,32 @@
 //! # Ok::<(), aether_tables::Error>(())
 //! ```
 
+mod binary;
 mod column;
 pub mod csv_writer;
+mod dialect;
 mod error;
 pub mod exact_json;
+mod form;
+mod hints;
 mod layout;
+mod numbers;
+mod row;
+pub mod scan;
 mod table;
 mod text;
+pub mod time;
 
 pub use self::{
+    binary::binary_format,
     column::Decimal,
+    dialect::{Dialect, Quoting},
     error::Error,
+    form::{FirstRow, Fit, Form, SAMPLE_BYTES},
+    hints::Hints,
     layout::Layout,
-    table::{Entry, Options, Table, is_totals_label},
+    numbers::Evidence,
+    row::{Flaw, OwnedRow, Row},
+    table::{BadLine, Entry, Options, Table, is_totals_label},
     text::{Decoder, Encoding, Text, needs_decoder},
 };

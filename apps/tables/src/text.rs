@@ -6,17 +6,25 @@ use std::{
     str::from_utf8,
 };
 
-use crate::error::{Error, sanitize};
+use minicbor::{Decode, Encode};
+
+use crate::{
+    binary,
+    error::{Error, sanitize},
+    scan::count_lines,
+};
 
 /// The number of bytes per read.
 const CHUNK: u64 = 64 << 10;
 
 /// A text encoding that can't be detected from the file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
 #[non_exhaustive]
+#[rustfmt::skip]
 pub enum Encoding {
     /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1.
-    Windows1252,
+    #[n(0)] Windows1252,
 }
 
 /// An error or warning about a text, at or after the byte offset `at`.
@@ -137,11 +145,12 @@ impl<R: Read> Decoder<R> {
         }
         let charset = match self.charset {
             Some(charset) => charset,
-            None => *self.charset.insert(Charset::detect(bytes, self.given)?),
+            None => Charset::detect(bytes, self.given)?,
         };
+        let charset = *self.charset.insert(charset.settle(bytes, is_last));
         let mut text = String::new();
         let Some(used) = charset.decode(bytes, is_last, &mut text) else {
-            let line = self.line + newlines(text.as_bytes());
+            let line = self.line + count_lines(text.as_bytes());
             if let Charset::Utf16 { .. } = charset {
                 return Err(Error::InvalidUtf16 { line });
             }
@@ -151,7 +160,7 @@ impl<R: Read> Decoder<R> {
         if self.has_only_cr {
             text = text.replace('\r', "\n");
         }
-        self.line += newlines(text.as_bytes());
+        self.line += count_lines(text.as_bytes());
         bytes.drain(..used);
         Ok(Some(text))
     }
@@ -186,21 +195,22 @@ fn has_only_cr(start: &[u8]) -> bool {
     start.contains(&b'\r') && !start.contains(&b'\n')
 }
 
-fn newlines(text: &[u8]) -> u64 {
-    text.iter().filter(|byte| **byte == b'\n').count() as u64
-}
-
 /// A character encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Charset {
     Utf8,
-    Utf16 { is_big: bool },
+    Utf16 {
+        is_big: bool,
+    },
+    /// Windows-1252 was given, but all text so far is ASCII, so it may yet turn out to be UTF-8.
+    Ascii,
     Windows1252,
 }
 
 impl Charset {
     /// Detects the encoding from the first bytes, and strips the byte-order mark, if any.
     fn detect(bytes: &mut Vec<u8>, given: Option<Encoding>) -> Result<Self, Error> {
+        binary::refuse_known(bytes)?;
         let (charset, mark) = match bytes[..] {
             [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),
             [0xff, 0xfe, ..] => (Self::Utf16 { is_big: false }, 2),
@@ -212,18 +222,30 @@ impl Charset {
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
                 return Err(Error::Workbook);
             }
-            _ if given == Some(Encoding::Windows1252) => (Self::Windows1252, 0),
+            _ if given == Some(Encoding::Windows1252) => (Self::Ascii, 0),
             _ => (Self::Utf8, 0),
         };
         bytes.drain(..mark);
         Ok(charset)
     }
 
+    /// Chooses between UTF-8 and Windows-1252 at the first bytes that differ in them.
+    fn settle(self, bytes: &[u8], is_last: bool) -> Self {
+        if self != Self::Ascii {
+            return self;
+        }
+        match self.decode(bytes, is_last, &mut String::new()) {
+            Some(used) if bytes[..used].is_ascii() => self,
+            Some(_) => Self::Utf8,
+            None => Self::Windows1252,
+        }
+    }
+
     /// Decodes `bytes` into `text` and returns the number consumed: the last character may be
     /// incomplete. Returns `None` if the bytes are invalid in this encoding.
     fn decode(self, bytes: &[u8], is_last: bool, text: &mut String) -> Option<usize> {
         match self {
-            Self::Utf8 => {
+            Self::Utf8 | Self::Ascii => {
                 let (used, is_whole) = match from_utf8(bytes) {
                     Ok(all) => (all.len(), true),
                     Err(error) => (error.valid_up_to(), error.error_len().is_none() && !is_last),
@@ -311,6 +333,8 @@ mod tests {
         assert!(wrong.contains("line 3") && wrong.contains("if `Zoë,€ 12` looks right"), "{wrong}");
         let found = copied(bytes, Some(Encoding::Windows1252)).unwrap();
         assert_eq!(found, "key,value\nada,36\nZoë,€ 12\n");
+        let late = format!("{}Zoë", "x".repeat(CHUNK as usize - 3));
+        assert!(copied(late.as_bytes(), Some(Encoding::Windows1252)).unwrap() == late);
         assert!(copied(b"PK\x03\x04", None).unwrap_err().contains("save the sheet"));
         assert!(copied(b"cut off \xc3", None).is_err());
         assert!(copied(b"\xff\xfea\0\n\0b", None).is_err());

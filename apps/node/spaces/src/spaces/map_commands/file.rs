@@ -1,5 +1,6 @@
 //! Import and export of maps as JSON lines or CSV tables.
 
+mod bad_lines;
 mod rows;
 
 use std::{
@@ -23,6 +24,7 @@ use anyhow::{Context as _, bail};
 use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 use serde_json::Value;
 
+use self::bad_lines::BadLines;
 use super::{PAGE, page};
 use crate::spaces::cli::{Columns, ExportArgs, Format, FormatArgs, ImportArgs, MapArgs};
 
@@ -36,9 +38,21 @@ pub(super) async fn import(common: &Common, args: &ImportArgs) -> anyhow::Result
     let node = Connected::new(common, &args.place.remote)?;
     let unread = || format!("nothing was imported from {}", args.file.display());
     let ImportArgs { place, file, table: form, columns } = args;
-    let found = Source::detect(open(file)?, form.format_of(file), form.text, columns);
+    let mut bad = BadLines::default();
+    bad.listed =
+        columns.bad_lines.list_bad_lines.then(|| (file.display().to_string(), common.output));
+    let found = Source::detect(open(file)?, form.format_of(file), form.text, columns, &mut bad);
     let (source, warnings) = found.with_context(unread)?;
+    if bad.listed.is_some() {
+        return Ok(());
+    }
     let keys = source.check().with_context(unread)?;
+    if let Source::Table(table) = &source
+        && !table.guesses().is_empty()
+    {
+        output::note(&format!("{}: assumed {}", file.display(), table.guesses().join(" ")));
+    }
+    bad.note();
     warnings.iter().for_each(|warning| output::note(warning));
     put(&node, place, &source, keys).await?;
     match common.output {
@@ -108,7 +122,7 @@ type Entries<'a> = Box<dyn Iterator<Item = Result<(u64, MapEntry), Error>> + 'a>
 /// An input file, by format.
 enum Source {
     Lines(Text),
-    Table(Table),
+    Table(Box<Table>),
 }
 
 impl Source {
@@ -118,18 +132,31 @@ impl Source {
         format: Option<Format>,
         is_text: bool,
         columns: &Columns,
+        bad: &mut BadLines,
     ) -> Result<(Self, Vec<String>), Error> {
-        let text = Text::copy(from, columns.encoding.map(Into::into))?;
-        if format != Some(Format::Csv)
-            && let Some(lines) = rows::to_lines(&text, columns)?
-        {
-            return Ok((Self::Lines(lines), Vec::new()));
+        let options = columns.to_options(is_text);
+        let mut text = Text::copy(from, options.hints.encoding)?;
+        let describes_rows = options.hints.describes_rows();
+        if describes_rows && format == Some(Format::Jsonl) {
+            let why = "--separator, --quoting, --header-line and --columns need --format csv";
+            return Err(Error::InvalidHint(why.into()));
         }
-        if format == Some(Format::Jsonl) || (format.is_none() && is_json(&text)?) {
-            return Ok((Self::Lines(text), Vec::new()));
+        if format != Some(Format::Csv) && !describes_rows {
+            let has_lines = format == Some(Format::Jsonl) || is_json(&text)?;
+            if has_lines && options.skips_bad_lines && !rows::is_array(&text)? {
+                text = bad.remove_from_json(&text, columns)?;
+            }
+            match rows::to_lines(&text, columns)? {
+                Some(lines) => return Ok((Self::Lines(lines), Vec::new())),
+                None if has_lines => return Ok((Self::Lines(text), Vec::new())),
+                None => {}
+            }
         }
-        let (table, warnings) = Table::find(text, &columns.to_options(is_text))?;
-        Ok((Self::Table(table), warnings))
+        let (table, warnings) = Table::find(text, &options)?;
+        if options.skips_bad_lines {
+            table.bad_lines(|line| Ok(bad.add(line)?))?;
+        }
+        Ok((Self::Table(table.into()), warnings))
     }
 
     const fn text(&self) -> &Text {

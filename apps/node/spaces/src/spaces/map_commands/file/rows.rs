@@ -7,16 +7,23 @@ use serde_json::{Value, json};
 
 use crate::spaces::cli::Columns;
 
+/// Returns the first two bytes that aren't white space.
+fn start(text: &Text) -> io::Result<Vec<u8>> {
+    let is_blank = |byte: &io::Result<u8>| byte.as_ref().is_ok_and(u8::is_ascii_whitespace);
+    text.reader()?.bytes().filter(|byte| !is_blank(byte)).take(2).collect()
+}
+
+pub(super) fn is_array(text: &Text) -> io::Result<bool> {
+    Ok(matches!(start(text)?[..], [b'[', b'{' | b']']))
+}
+
 /// Rewrites rows as lines of `key` and `value`. Returns `None` if the text is in that form
 /// already, or is no JSON. The rows are held in memory.
 pub(super) fn to_lines(text: &Text, columns: &Columns) -> Result<Option<Text>, Error> {
-    let is_blank = |byte: &io::Result<u8>| byte.as_ref().is_ok_and(u8::is_ascii_whitespace);
-    let start: Vec<u8> =
-        text.reader()?.bytes().filter(|byte| !is_blank(byte)).take(2).collect::<Result<_, _>>()?;
     let has_columns = columns.key_column.is_some() || columns.value_column.is_some();
     let all = || io::read_to_string(text.reader()?);
-    let rows: Result<Vec<Value>, _> = match start[..] {
-        [b'[', b'{' | b']'] => exact_json::read(all()?.as_bytes()),
+    let rows: Result<Vec<Value>, _> = match start(text)?[..] {
+        _ if is_array(text)? => exact_json::read(all()?.as_bytes()),
         [b'{', ..] if has_columns => {
             let all = all()?;
             let lines = all.lines().filter(|line| !line.trim().is_empty());
@@ -34,7 +41,7 @@ pub(super) fn to_lines(text: &Text, columns: &Columns) -> Result<Option<Text>, E
     Text::copy(lines.as_bytes(), None).map(Some)
 }
 
-fn entry(row: &Value, columns: &Columns) -> Result<Value, String> {
+pub(super) fn entry(row: &Value, columns: &Columns) -> Result<Value, String> {
     let field = |name: &str| {
         row.get(name)
             .ok_or_else(|| format!("no field {name:?}: see --key-column and --value-column"))

@@ -5,17 +5,15 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::*;
-use crate::{
-    json_cases::each,
-    spaces::cli::{Decimal, Encoding},
-};
+use crate::json_cases::each;
 
 type Found = Result<(BTreeMap<String, Value>, Vec<String>), String>;
 
 /// Returns the entries that an import would write, and its messages.
 fn read(bytes: &[u8], format: Option<Format>, is_text: bool, columns: &Columns) -> Found {
     let (source, warnings) =
-        Source::detect(bytes, format, is_text, columns).map_err(|error| error.to_string())?;
+        Source::detect(bytes, format, is_text, columns, &mut BadLines::default())
+            .map_err(|error| error.to_string())?;
     let message = |error: Error| error.to_string();
     let keys = source.check().map_err(message)?;
     let entries = source.entries().map_err(message)?;
@@ -23,6 +21,12 @@ fn read(bytes: &[u8], format: Option<Format>, is_text: bool, columns: &Columns) 
     let entries: BTreeMap<_, _> = entries.collect::<Result<_, _>>().map_err(message)?;
     assert_eq!(entries.len(), keys);
     Ok((entries, warnings))
+}
+
+fn flags(line: &str) -> Columns {
+    let command = <Columns as clap::Args>::augment_args(clap::Command::new("import"));
+    let matches = command.no_binary_name(true).try_get_matches_from(line.split_whitespace());
+    clap::FromArgMatches::from_arg_matches(&matches.unwrap()).unwrap()
 }
 
 fn table(text: &str) -> Found {
@@ -115,17 +119,37 @@ fn flags_name_the_columns_and_settle_what_a_table_leaves_open() {
     assert!(twice.contains("duplicate column \"b\""), "{twice}");
     let nameless = named("a,,b\n1,2,3\n", "a", None).unwrap_err();
     assert!(nameless.contains("line 2") && nameless.contains("has no column"), "{nameless}");
-    for (decimal, value) in [(Decimal::Comma, json!(1234)), (Decimal::Point, json!(1.234))] {
-        let columns = Columns { decimal: Some(decimal), ..Columns::default() };
+    for (decimal, value) in [("--decimal comma", json!(1234)), ("--decimal point", json!(1.234))] {
+        let columns = flags(decimal);
         let (found, _) = read(b"key;value\na;1.234\n", None, false, &columns).unwrap();
         assert_eq!(found, map(json!({ "a": value })));
     }
-    let columns = Columns { encoding: Some(Encoding::Windows1252), ..Columns::default() };
+    let columns = flags("--encoding windows-1252");
     let (found, _) = read(b"key;value\nZo\xeb;1\n", None, false, &columns).unwrap();
     assert_eq!(found, map(json!({"Zoë": 1})));
     let (text, _) =
         read(b"key,value\na, 007\nb,\n", Some(Format::Csv), true, &Columns::default()).unwrap();
     assert_eq!(text, map(json!({"a": " 007", "b": ""})));
+}
+
+#[test]
+fn an_import_has_the_flags_of_jobs_and_sets_bad_lines_aside() {
+    for (text, line, skipped) in [
+        ("key\tvalue\n\"a\t1\nkey\tvalue\nb\"\t2\n", "", 0),
+        ("\"a^1\nb\"^2\n", "--columns key,value --separator ^ --quoting none", 0),
+        ("key,value\n,years\n\"\"\"a\",1\nshort\nb\",2\nc,3,4\n", "--skip-bad-lines", 3),
+        (
+            "{\"key\":\"\\\"a\",\"value\":1}\n?\n{\"key\":\"b\\\"\",\"value\":2}",
+            "--skip-bad-lines",
+            1,
+        ),
+    ] {
+        let (found, _) = read(text.as_bytes(), None, false, &flags(line)).unwrap();
+        assert_eq!(found, map(json!({"\"a": 1, "b\"": 2})), "{text:?}");
+        let mut bad = BadLines::default();
+        Source::detect(text.as_bytes(), None, false, &flags(line), &mut bad).unwrap();
+        assert_eq!(bad.count, skipped);
+    }
 }
 
 fn exported(entries: &[(&str, Value)], format: Format, is_text: bool) -> String {
