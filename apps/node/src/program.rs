@@ -34,7 +34,7 @@ use aether_node_spaces::{attachments, documents, people, pmaps, spaces};
 use aether_node_stores::{RAFT_KINDS, jobs, kv, pipelines, queues};
 use aether_node_web::{apps, sites};
 use anyhow::Context as _;
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use self::{
     flags::{ApiFlags, LogFlags, NodeFlags},
@@ -105,6 +105,8 @@ const VERSION: &str = match option_env!("PROGRAM_VERSION") {
 const AFTER_HELP: &str = "\
 Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 3 node unreachable,
 4 timed out, 5 `aether doctor` found a problem, 130 interrupted (the command may have taken effect).
+
+Sizes and times take units, as in 8GiB and 30s. A limit or timeout of 0 never means no limit.
 
 Settings come from defaults, then the config file, then variables such as
 AETHER_NETWORK__SEEDS, then flags. A later source overrides an earlier one, and replaces lists
@@ -276,9 +278,22 @@ impl Run {
     }
 }
 
+/// Returns the tree of commands, in which a choice such as `json` may be in capitals.
+fn command_line() -> clap::Command {
+    fn ignore_case(command: clap::Command) -> clap::Command {
+        command.mut_subcommands(ignore_case).mut_args(|arg| {
+            let is_choice =
+                arg.get_action().takes_values() && !arg.get_possible_values().is_empty();
+            arg.ignore_case(is_choice)
+        })
+    }
+    ignore_case(Cli::command())
+}
+
 /// Runs the program.
 pub fn main() -> ExitCode {
-    let Cli { mut common, command } = Cli::parse();
+    let Cli { mut common, command } = Cli::from_arg_matches_mut(&mut command_line().get_matches())
+        .unwrap_or_else(|error| error.exit());
     common.sections = SECTIONS;
     match dispatch(&common, command) {
         Ok(()) => ExitCode::SUCCESS,

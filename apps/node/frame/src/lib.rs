@@ -9,6 +9,7 @@
 //! | module | job |
 //! |---|---|
 //! | `system` | signals, limits and folders of the operating system |
+//! | `typed` | the parser of each kind of value that people type |
 //! | `settings` | the config file, variables and flags |
 //! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
 //! | `terminal` | common flags, input, output and exit codes of commands |
@@ -32,3 +33,4 @@ pub mod settings;
 #[cfg_attr(windows, path = "system/windows.rs")]
 pub mod system;
 pub mod terminal;
+pub mod typed;

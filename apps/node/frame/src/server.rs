@@ -21,6 +21,7 @@ mod rejections;
 mod routes;
 pub mod serve;
 mod shutdown;
+mod spelling;
 mod state;
 pub mod tokens;
 

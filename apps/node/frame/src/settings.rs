@@ -12,6 +12,7 @@ pub mod log;
 pub mod node;
 pub mod secrets;
 pub mod values;
+mod warnings;
 
 use std::{
     collections::BTreeSet,
@@ -23,14 +24,12 @@ use figment::Figment;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-pub(crate) use self::values::parse_size;
 pub use self::{
     api::{Api, Auth},
     keys::{Key, key},
     layers::{Flags, Override, SettingsError},
     log::{Log, LogFormat},
     node::{Eviction, NodeSettings, Preset},
-    values::parse_address,
 };
 
 /// A section of the config file.

@@ -10,15 +10,18 @@ mod running;
 mod saving;
 pub mod scan;
 pub mod system_node;
+pub mod table;
+pub mod unchanged;
 mod waiting;
 
 pub use self::{
     connected::Connected,
     exit::{Interrupted, NetworkProblem, NoNode, TimedOut},
-    flags::{Common, Output, peer, size, time},
+    flags::{Common, Output, hex_id, lifetime, ticket, time, whole_lifetime},
     input::{read_stdin, read_ticket},
     remote::{Remote, Secret},
     running::{block_on, block_on_stdin, runtime},
     saving::save_as,
     waiting::{until_stopped, watch_for},
 };
+pub use crate::typed::{peer, size};

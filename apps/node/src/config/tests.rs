@@ -239,6 +239,9 @@ fn a_secret_may_be_in_a_file_as_editors_save_it() {
         assert!(!loaded.sources.to_json().unwrap().to_string().contains("hush"));
         assert_eq!(loaded.sources.secrets(), ["~/hush "], "bundles are cleaned of it");
     }
+    let (_file, path) = secret_file(b"\xff\xfeh\0\r\0\n\0");
+    let loaded = load_from("", &[("AETHER_NATS__CREDENTIALS_FILE", &path)], Vec::new()).unwrap();
+    assert_eq!(loaded.sources.secrets(), ["h"], "PowerShell writes UTF-16");
     let variable = [("AETHER_NATS__CREDENTIALS", "later")];
     let loaded = load_from("nats.credentials_file = 'missing'", &variable, Vec::new()).unwrap();
     assert_eq!(loaded.settings.nats.credentials.as_deref(), Some("later"));
@@ -247,7 +250,7 @@ fn a_secret_may_be_in_a_file_as_editors_save_it() {
 #[test]
 fn a_file_that_holds_no_secret_is_named() {
     let large = vec![b'h'; 70_000];
-    for (content, why) in [(&b"\r\n"[..], "empty"), (b"\xff\xfeh\0", "UTF-8"), (&large, "64 KiB")] {
+    for (content, why) in [(&b"\r\n"[..], "empty"), (b"h\xe9", "UTF-8"), (&large, "64 KiB")] {
         let (_file, path) = secret_file(content);
         let error = error_from("", &[("AETHER_CLUSTER__SECRET_FILE", &path)]);
         assert!(error.contains(&path) && error.contains(why), "{error}");

@@ -60,6 +60,9 @@ pub(super) fn run(
     let load = || common.settings_with(flags.to_vec());
     let settings = load()?;
     let _log = Log::start(&settings.section()?);
+    for warning in settings.warnings() {
+        tracing::warn!("{warning}");
+    }
     let reloader = Reloader { started_with: &settings, load: &load };
     let closing = runtime.block_on(run_node(&reloader, announce))?;
     // Cancel the remaining tasks, which may hold the store open.

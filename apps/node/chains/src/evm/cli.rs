@@ -10,7 +10,8 @@ use aether_evm::{
 };
 use aether_node_frame::{
     settings::Flags,
-    terminal::{Remote, time},
+    terminal::{Remote, whole_lifetime},
+    typed,
 };
 use clap::{Args, Subcommand, builder::ArgPredicate};
 
@@ -66,11 +67,12 @@ pub enum EvmCommand {
         #[command(flatten)]
         args: GroupCallArgs,
         /// An address, or the hash of a transaction
+        #[arg(value_parser = typed::trimmed::<String>)]
         of: String,
         /// The file to write
         file: PathBuf,
         /// Prove this slot of the address, instead of its balance
-        #[arg(long)]
+        #[arg(long, value_parser = typed::trimmed::<String>)]
         slot: Option<String>,
     },
     /// Verify a proof; this needs no node
@@ -95,17 +97,18 @@ pub(crate) struct Parameters {
     /// The gas limit of a block
     #[arg(long, value_name = "GAS", default_value = "30000000")]
     #[arg(default_value_if("genesis", ArgPredicate::IsPresent, None))]
+    #[arg(value_parser = typed::number::<u64>)]
     pub(super) gas_limit: Option<u64>,
     /// The account or contract that may decide alone. Default: only the validators decide
-    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = address)]
     pub(super) governor: Option<Address>,
     /// How long past state stays readable on nodes that don't set evm.keep_state
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = whole_lifetime)]
     pub(super) history: Duration,
     #[command(flatten)]
     pub(super) policy: Box<Policy>,
     /// The version of the rules. Default: the latest that all nodes of the mesh have
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION", value_parser = typed::number::<u64>)]
     pub(super) rules: Option<u64>,
 }
 
@@ -121,8 +124,14 @@ impl Parameters {
     }
 }
 
+fn address(text: &str) -> Result<Address, String> {
+    parse_address(typed::trim(text))
+}
+
 fn price(text: &str) -> Result<u64, String> {
-    parse_amount(text, "wei")?.try_into().map_err(|_| "the limit is 18 ether".to_owned())
+    parse_amount(typed::trim(text), "wei")?
+        .try_into()
+        .map_err(|_| "the limit is 18 ether".to_owned())
 }
 
 #[derive(Debug, Args)]
@@ -130,7 +139,7 @@ pub struct Init {
     #[command(flatten)]
     pub(super) new: NewGroupArgs,
     /// The id that transactions are signed for. Default: random
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = typed::number::<u64>)]
     pub(super) chain_id: Option<u64>,
     /// Start from a genesis file of geth, Besu or `aether evm export`; flags override its settings
     #[arg(long, value_name = "FILE")]
@@ -149,6 +158,7 @@ pub struct Dev {
     pub(super) api: String,
     /// The id that transactions are signed for
     #[arg(long, value_name = "ID", default_value_t = dev::CHAIN_ID)]
+    #[arg(value_parser = typed::number::<u64>)]
     pub(super) chain_id: u64,
     #[command(flatten)]
     pub(super) parameters: Parameters,

@@ -9,6 +9,7 @@ use aether_evm::{
 use aether_node_frame::{
     founding::Terms,
     settings::{Key, Section, SettingsError, Sources, cluster::ClusterSettings, key, values},
+    typed,
 };
 use serde::{Deserialize, Serialize};
 
@@ -49,12 +50,12 @@ impl Default for EvmSettings {
 
 impl EvmSettings {
     pub(super) fn retention(&self, sources: &Sources) -> Result<Retention, SettingsError> {
-        let parse = |key, text: &Option<String>| match text.as_deref().map(str::trim) {
+        let parse = |key, text: &Option<String>| match text.as_deref().map(typed::trim) {
             None => Ok(None),
             Some(text) if text.eq_ignore_ascii_case("all") => Ok(Some(Duration::MAX)),
-            Some(text) => humantime::parse_duration(text).map(Some).map_err(|_| {
-                sources.invalid(key, format!("expected \"all\" or a time such as 30d: {text:?}"))
-            }),
+            Some(text) => typed::duration(text)
+                .map(Some)
+                .map_err(|why| sources.invalid(key, format!("{why}, or \"all\""))),
         };
         let mut retention = Retention::default();
         retention.state = parse("evm.keep_state", &self.keep_state)?;
@@ -66,11 +67,7 @@ impl EvmSettings {
     }
 
     pub(super) fn address(&self) -> Result<Option<SocketAddr>, String> {
-        let parse = |text: &String| {
-            let invalid = |_| format!("invalid address {text:?}: expected IP:PORT");
-            values::resolve_localhost(text).parse().map_err(invalid)
-        };
-        self.listen.as_ref().map(parse).transpose()
+        self.listen.as_deref().map(typed::socket).transpose()
     }
 }
 
@@ -185,7 +182,8 @@ pub(super) fn founded(sources: &Sources) -> Result<Vec<(String, ChainConfig)>, S
     let chain = |entry: &String| {
         let invalid = || format!("invalid chain {entry:?}: expected NAME=CHAIN_ID");
         let (name, id) = entry.split_once('=').ok_or_else(invalid)?;
-        let mut config = ChainConfig::new(id.parse().map_err(|_| invalid())?).with_rules(RULES);
+        let mut config =
+            ChainConfig::new(typed::number(id).map_err(|_| invalid())?).with_rules(RULES);
         config.accounts.clone_from(&accounts);
         config.check().map_err(|error| match error {
             ConfigError::Unfunded => "requires cluster.chain_accounts, to pay for gas".to_owned(),

@@ -1,10 +1,13 @@
 //! Arguments of `aether group`.
 
-use std::{num::ParseIntError, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use aether_mesh::PeerId;
 use aether_node_api::groups::{NewGroup, client::GroupCall};
-use aether_node_frame::terminal::{self, Remote, time};
+use aether_node_frame::{
+    terminal::{self, Remote, time},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 /// Arguments that select a group.
@@ -34,7 +37,7 @@ pub struct TrustArgs {
 pub struct GroupCallArgs {
     #[command(flatten)]
     pub target: GroupArgs,
-    /// How long to wait for the members to agree; exits with 4 on timeout
+    /// How long to wait for the members to agree, at most a day; exits with 4 on timeout
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
     #[arg(visible_alias = "timeout")]
     pub(crate) deadline: Duration,
@@ -53,6 +56,7 @@ pub struct NewGroupArgs {
     name: String,
     /// Number of validators, including this node; 4 tolerate one failed or malicious node
     #[arg(long, value_name = "NODES", default_value_t = 4)]
+    #[arg(value_parser = typed::number::<u16>)]
     validators: u16,
     /// Peer that may join as a validator; may be repeated. Default: anyone with the ticket
     #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
@@ -77,6 +81,7 @@ pub struct CasCondition {
     pub(super) is: Option<String>,
     /// Require this current version, as printed by `get -o json`
     #[arg(long = "at", id = "at", value_name = "VERSION")]
+    #[arg(value_parser = typed::number::<u64>)]
     pub(super) version: Option<u64>,
     /// Require that the name has no value
     #[arg(long)]
@@ -91,10 +96,10 @@ pub struct Position {
 }
 
 fn position(text: &str) -> Result<Position, String> {
-    let wrong = |_: ParseIntError| "expected BLOCK/INDEX as printed by a write, such as 12/0";
+    let wrong = |_: String| "expected BLOCK/INDEX as printed by a write, such as 12/0";
     let (height, index) = text.split_once('/').unwrap_or((text, "0"));
-    let height = height.parse().map_err(wrong)?;
-    Ok(Position { height, index: index.parse().map_err(wrong)? })
+    let height = typed::number(height).map_err(wrong)?;
+    Ok(Position { height, index: typed::number(index).map_err(wrong)? })
 }
 
 /// Arguments for joining a group.
@@ -190,7 +195,7 @@ pub enum Group {
         #[arg(value_parser = terminal::peer)]
         peer: PeerId,
         /// The new validator's voting weight
-        #[arg(long, default_value_t = 1)]
+        #[arg(long, default_value_t = 1, value_parser = typed::number::<u64>)]
         stake: u64,
         /// A validator to remove in exchange, such as one that is permanently lost
         #[arg(long, value_name = "PEER", value_parser = terminal::peer)]
@@ -262,6 +267,7 @@ pub enum Group {
         name: String,
         /// The amount to add
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
+        #[arg(value_parser = typed::number::<i64>)]
         number: i64,
     },
     /// List names and their values, sorted; JSON output has one line per name
@@ -273,6 +279,7 @@ pub enum Group {
         prefix: String,
         /// Maximum number of names
         #[arg(long, default_value_t = 1000, value_name = "NAMES")]
+        #[arg(value_parser = typed::count::<usize>)]
         limit: usize,
         /// Read this node's state without consulting the group; it may be stale
         #[arg(long)]
@@ -286,7 +293,7 @@ pub enum Group {
         #[arg(long, default_value = "")]
         prefix: String,
         /// Stop after this many changes
-        #[arg(long, value_name = "CHANGES")]
+        #[arg(long, value_name = "CHANGES", value_parser = typed::number::<u64>)]
         count: Option<u64>,
         /// Stop after this long; exits with 4 if --count was not reached
         #[arg(long, value_name = "TIME", value_parser = time)]

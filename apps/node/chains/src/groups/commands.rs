@@ -9,7 +9,9 @@ pub(crate) mod trust;
 
 use aether_consensus::PinnedTicket;
 use aether_node_api::groups::{self as types, GroupMotion};
-use aether_node_frame::terminal::{Common, Connected, Output, output, read_ticket, until_stopped};
+use aether_node_frame::terminal::{
+    Common, Connected, Output, output, read_ticket, unchanged, until_stopped,
+};
 
 use super::cli::{ExpelArgs, Group, GroupArgs, JoinArgs, LeaveArgs};
 
@@ -93,12 +95,19 @@ async fn join(common: &Common, args: JoinArgs) -> anyhow::Result<()> {
         PinnedTicket::decode(text).map_or(0, |ticket| ticket.checkpoint().recoveries().len())
     };
     let listed = recoveries(&ticket);
+    let before = unchanged::look(node.client.groups()).await;
     let group = node.explain(match force || listed > 0 || ticket.len() > LONG_TICKET {
         true => {
             node.client.accept_group_ticket(&types::GroupTicket { ticket, follow }, force).await
         }
         false => node.client.join_group(&ticket, follow).await,
     })?;
+    if !force
+        && listed == 0
+        && before.is_some_and(|all| all.groups.iter().any(|known| known.id == group.id))
+    {
+        output::note("this node had already joined");
+    }
     if node.client.group_ticket(&group.id).await.is_ok_and(|own| recoveries(&own.ticket) > listed) {
         output::note(
             "this node stays with a recovery that the ticket lacks; --force gives that history up",

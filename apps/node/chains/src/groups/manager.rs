@@ -17,6 +17,7 @@ use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
 use aether_mesh::Node;
 use aether_node_api::errors::error_chain;
+use aether_node_frame::typed;
 use aether_registry::Archive;
 use futures::future::join_all;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -228,7 +229,12 @@ impl Groups {
 
     /// Returns the group with this id, or with this name if it is unique.
     pub async fn get(&self, which: &str) -> Result<GroupEntry, GroupsError> {
-        match self.0.memberships.find(which) {
+        let memberships = &self.0.memberships;
+        let found = memberships.find(which).or_else(|error| match typed::respelled_id(which) {
+            Some(id) => memberships.find(&id),
+            None => Err(error),
+        });
+        match found {
             Ok(record) => Ok(self.entry(record).await),
             Err(FoundingError::Ambiguous) => Err(GroupsError::Ambiguous { name: which.to_owned() }),
             Err(_) => Err(GroupsError::Missing { name: which.to_owned() }),

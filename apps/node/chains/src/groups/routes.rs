@@ -18,7 +18,10 @@ use aether_node_api::{
     problem::Problem,
     replication::ReplicationKind,
 };
-use aether_node_frame::server::{Input, Routes, Tag};
+use aether_node_frame::{
+    server::{Input, Routes, Tag},
+    typed,
+};
 use aether_registry::{Archive, MAX_ARCHIVE, RegistryInit};
 use axum::{
     Json,
@@ -121,6 +124,7 @@ async fn join(
     State(api): State<Api>,
     Json(GroupTicket { ticket, follow }): Json<GroupTicket>,
 ) -> Result<Json<Group>, Problem> {
+    let ticket = typed::ticket(&ticket);
     let mut joined = api.groups.accept(&ticket, follow, false).await.map_err(group_problem)?;
     let key = joined.record.key().to_string();
     let started = async {

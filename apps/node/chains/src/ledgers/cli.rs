@@ -9,7 +9,10 @@ use std::{
 
 use aether_ledger::{RequestId, TransactionId, tokens::Symbol};
 use aether_mesh::PeerId;
-use aether_node_frame::terminal::{self, Remote};
+use aether_node_frame::{
+    terminal::{self, Remote, lifetime, whole_lifetime},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 use super::commands::history::month;
@@ -20,14 +23,15 @@ use crate::groups::cli::{
 /// Arguments for signing a transaction.
 #[derive(Debug, Args)]
 pub struct SignArgs {
-    /// Name of the signing key
+    /// The signing key: its name or its address
     #[arg(long, value_name = "KEY", default_value = "main")]
+    #[arg(value_parser = typed::trimmed::<String>)]
     pub(super) from: String,
     /// Sign with an external program that has the key, such as `ssh vault aether ledger keys sign`
     #[arg(long, value_name = "COMMAND", conflicts_with = "from")]
     pub(super) signer: Option<String>,
     /// Transaction fee [default: the minimum required]
-    #[arg(long, value_name = "COINS")]
+    #[arg(long, value_name = "COINS", value_parser = typed::number::<u64>)]
     pub(super) fee: Option<u64>,
     /// Idempotency key, such as an invoice number: a request with this id takes effect only once
     /// per account, however often it is submitted, and through whichever node
@@ -40,18 +44,19 @@ pub struct SignArgs {
 pub(crate) struct StakingArgs {
     /// Select validators by stake. This node starts as the only validator, with a stake of one coin
     /// that belongs to this account: an address or key name
-    #[arg(long, value_name = "WHO")]
+    #[arg(long, value_name = "WHO", value_parser = typed::trimmed::<String>)]
     pub(super) staked_by: Option<String>,
     /// Minimum stake of a validator
     #[arg(long, value_name = "COINS", default_value_t = 1, requires = "staked_by")]
+    #[arg(value_parser = typed::number::<u64>)]
     pub(super) least_stake: u64,
     /// How long coins stay staked after their validator has left
     #[arg(long, value_name = "TIME", default_value = "7d", requires = "staked_by")]
-    #[arg(value_parser = humantime::parse_duration)]
+    #[arg(value_parser = whole_lifetime)]
     pub(super) term: Duration,
     /// Percentage of its stake that a malicious validator loses
     #[arg(long, value_name = "PERCENT", default_value_t = 10, requires = "staked_by")]
-    #[arg(value_parser = clap::value_parser!(u8).range(0..=100))]
+    #[arg(value_parser = typed::within::<u8>(0..=100))]
     pub(super) lost: u8,
 }
 
@@ -72,10 +77,11 @@ pub struct Dev {
     #[arg(long, default_value = "dev")]
     pub(super) seed: String,
     /// Number of accounts
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=200))]
+    #[arg(long, default_value_t = 10, value_parser = typed::within::<u16>(1..=200))]
     pub(super) accounts: u16,
     /// Initial balance of each account
     #[arg(long, default_value_t = 1_000_000)]
+    #[arg(value_parser = typed::number::<u64>)]
     pub(super) coins: u64,
     /// Address that the API listens on [default: 127.0.0.1:7070]
     #[arg(long, value_name = "ADDR")]
@@ -97,15 +103,17 @@ pub struct Init {
     pub(super) accounts_of: Option<String>,
     /// Minimum fee per transaction
     #[arg(long, value_name = "COINS", default_value_t = 0)]
+    #[arg(value_parser = typed::number::<u64>)]
     pub(super) fee: u64,
     /// Additional fee per byte
     #[arg(long, value_name = "COINS", default_value_t = 0)]
+    #[arg(value_parser = typed::number::<u64>)]
     pub(super) fee_per_byte: u64,
     #[command(flatten)]
     pub(super) staking: StakingArgs,
     /// Account that may upgrade the rules on all members, with `call '{"upgrade": ...}'`: an
     /// address or key name. Without one, the validators vote [default: nobody]
-    #[arg(long, value_name = "WHO")]
+    #[arg(long, value_name = "WHO", value_parser = typed::trimmed::<String>)]
     pub(super) governor: Option<String>,
     /// Let nodes of release 0.1.0 join; refused calls are then free until version 3 of the rules
     /// [default: if the mesh has such a node]
@@ -141,7 +149,7 @@ pub enum LedgerCommand {
         #[command(flatten)]
         args: GroupCallArgs,
         /// Version of the rules, which begins once a quorum has voted for it
-        #[arg(long, value_name = "VERSION")]
+        #[arg(long, value_name = "VERSION", value_parser = typed::number::<u32>)]
         rules: u32,
         /// Vote even though the mesh has a node of release 0.1.0
         #[arg(long)]
@@ -164,11 +172,13 @@ pub enum LedgerCommand {
         #[command(flatten)]
         args: GroupCallArgs,
         /// The recipient: an address, a key's name, or a name registered on the ledger
+        #[arg(value_parser = typed::trimmed::<String>)]
         to: String,
         /// The amount
+        #[arg(value_parser = typed::number::<u64>)]
         amount: u64,
         /// The token to send [default: coins]
-        #[arg(long, value_name = "TOKEN")]
+        #[arg(long, value_name = "TOKEN", value_parser = typed::trimmed::<Symbol>)]
         of: Option<Symbol>,
         #[command(flatten)]
         signed: SignArgs,
@@ -177,7 +187,7 @@ pub enum LedgerCommand {
     Call {
         #[command(flatten)]
         args: GroupCallArgs,
-        /// The call
+        /// The call; `-` reads it from stdin
         call: String,
         #[command(flatten)]
         signed: SignArgs,
@@ -187,6 +197,7 @@ pub enum LedgerCommand {
         #[command(flatten)]
         args: GroupCallArgs,
         /// Number of coins to add to the stake
+        #[arg(value_parser = typed::number::<u64>)]
         coins: u64,
         #[command(flatten)]
         voter: ValidatorArgs,
@@ -212,7 +223,7 @@ pub enum LedgerCommand {
         #[command(flatten)]
         args: GroupCallArgs,
         /// The account: an address, a key's name, or a name registered on the ledger
-        #[arg(default_value = "main")]
+        #[arg(default_value = "main", value_parser = typed::trimmed::<String>)]
         who: String,
         /// Read this node's state without consulting the group; it may be stale
         #[arg(long)]
@@ -231,7 +242,7 @@ pub enum LedgerCommand {
         #[command(flatten)]
         target: GroupArgs,
         /// The account: an address, a key's name, or a name registered on the ledger
-        #[arg(default_value = "main")]
+        #[arg(default_value = "main", value_parser = typed::trimmed::<String>)]
         who: String,
         #[command(flatten)]
         period: Period,
@@ -252,6 +263,7 @@ pub enum LedgerCommand {
         #[command(flatten)]
         args: GroupCallArgs,
         /// An address, a key name, or a transaction id
+        #[arg(value_parser = typed::trimmed::<String>)]
         what: String,
         /// The output file; must not exist
         file: PathBuf,
@@ -269,7 +281,7 @@ pub enum LedgerCommand {
 #[derive(Debug, Args)]
 pub struct Period {
     /// Maximum number of payments, fees and other rows [default: 50, or all with --month or --csv]
-    #[arg(long, value_name = "PAYMENTS")]
+    #[arg(long, value_name = "PAYMENTS", value_parser = typed::count::<usize>)]
     pub(super) limit: Option<usize>,
     /// Only this month (UTC), such as 2026-12
     #[arg(long, value_name = "MONTH", value_parser = month)]
@@ -286,16 +298,18 @@ pub struct Faucet {
     pub(super) asked: GroupCallArgs,
     /// Number of coins per request
     #[arg(long, value_name = "COINS", default_value_t = 100)]
+    #[arg(value_parser = typed::count::<u64>)]
     pub(super) give: u64,
     /// Minimum time between payouts to the same account or IP address
     #[arg(long, value_name = "TIME", default_value = "1d")]
-    #[arg(value_parser = humantime::parse_duration)]
+    #[arg(value_parser = lifetime)]
     pub(super) every: Duration,
     /// Address to listen on
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7071")]
+    #[arg(value_parser = typed::socket)]
     pub(super) listen: SocketAddr,
     /// Address of a reverse proxy whose X-Forwarded-For names the client; may be repeated
-    #[arg(long, value_name = "IP")]
+    #[arg(long, value_name = "IP", value_parser = typed::ip)]
     pub(super) proxy: Vec<IpAddr>,
     #[command(flatten)]
     pub(super) signed: SignArgs,
@@ -334,13 +348,14 @@ pub enum Keys {
 }
 
 fn transaction(text: &str) -> Result<TransactionId, String> {
-    text.parse()
-        .map(TransactionId)
-        .map_err(|_| "invalid transaction id: expected 64 hex digits".to_owned())
+    typed::hash(text).map(TransactionId).map_err(|why| format!("invalid transaction id: {why}"))
 }
 
 fn funds(text: &str) -> Result<(String, u64), String> {
     let wrong = || "expected WHO=COINS, such as main=1000".to_owned();
     let (who, coins) = text.split_once('=').ok_or_else(wrong)?;
-    Ok((who.to_owned(), coins.parse().map_err(|_| wrong())?))
+    Ok((
+        typed::trim(who).to_owned(),
+        typed::number(coins).map_err(|why| format!("{}: {why}", wrong()))?,
+    ))
 }

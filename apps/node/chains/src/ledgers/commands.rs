@@ -27,7 +27,12 @@ use aether_node_api::{
     groups::{GroupMembers, client::GroupCall},
     ledgers::{LedgerStanding, LedgerTransaction, NewLedger, NewStaking, lists::LedgerRules},
 };
-use aether_node_frame::terminal::{Common, Connected, Interrupted, Output, output, until_stopped};
+use aether_node_frame::{
+    terminal::{
+        Common, Connected, Interrupted, Output, input::or_stdin, output, unchanged, until_stopped,
+    },
+    typed,
+};
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
@@ -89,7 +94,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
             submit(common, &args, &wallet()?, &signed, &call).await
         }
         LedgerCommand::Call { args, call, signed } => {
-            submit(common, &args, &wallet()?, &signed, &parse_call(&call)?).await
+            submit(common, &args, &wallet()?, &signed, &parse_call(&or_stdin(call)?)?).await
         }
         LedgerCommand::Stake { args, coins, voter } => {
             let call = |validator| Call::Stake { validator, coins };
@@ -182,9 +187,14 @@ async fn vote(
     force: bool,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.target.remote)?;
+    let before = unchanged::look(node.client.ledger_rules(&args.target.group)).await;
     let voted =
         node.client.vote_for_ledger_rules(&args.target.group, version, force, args.call(false));
     let rules = node.explain(voted.await)?;
+    unchanged::note_if(
+        before.is_some_and(|old| old.version == version),
+        "this version was already in force",
+    );
     if common.output == Output::Json {
         return Ok(output::json(&rules)?);
     }
@@ -333,7 +343,8 @@ async fn stake(
 /// Parses a call. Rejects unknown keys, such as a misspelled `token`, which would otherwise be
 /// silently ignored.
 fn parse_call(text: &str) -> anyhow::Result<Call> {
-    let call: Call = serde_json::from_str(text).context("invalid ledger call")?;
+    let given = typed::json(text).map_err(anyhow::Error::msg).context("invalid ledger call")?;
+    let call: Call = serde_json::from_str(typed::trim(text)).context("invalid ledger call")?;
     if let Call::Hold(Escrow { until, .. }) = &call
         && SECONDS.contains(until)
     {
@@ -344,7 +355,7 @@ fn parse_call(text: &str) -> anyhow::Result<Call> {
     {
         bail!("the escrow's deadline is in the past: {}", Wall::from_secs(until / 1000));
     }
-    let given = serde_json::from_str(text)?;
+
     let read = serde_json::to_value(&call)?;
     match unknown_key(&given, &read) {
         Some(key) => bail!("unknown field {key:?} in the call: remove it, or check for a typo"),

@@ -29,7 +29,10 @@ use aether_node_api::{
     },
     problem::Problem,
 };
-use aether_node_frame::server::{Input, Routes, Tag, params};
+use aether_node_frame::{
+    server::{Input, Routes, Tag, params},
+    typed,
+};
 use axum::{
     Json,
     body::Bytes,
@@ -284,7 +287,7 @@ async fn payments(
         )
     };
     let before = before.map(|text| place(&text).ok_or_else(wrong)).transpose()?;
-    let limit = limit.unwrap_or(DEFAULT_PAYMENTS).clamp(1, MAX_PAYMENTS);
+    let limit = params::page_limit(limit.unwrap_or(DEFAULT_PAYMENTS), MAX_PAYMENTS)?;
     let events = read_current(&api, &ledger, move |ledger, view| {
         ledger.newest(view, address.as_bytes(), before, limit + 1)
     });
@@ -384,6 +387,7 @@ async fn transaction(
     Path((ledger, name)): Path<(String, String)>,
 ) -> Result<Json<LedgerTransaction>, Problem> {
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let name = typed::hex_id(&name);
     let pending = endpoint::find(mempool_of(&joined)?, &name).await.map_err(problem)?;
     let standing = match pending.outcome().transpose() {
         Ok(receipt) => standing(receipt),
@@ -430,7 +434,7 @@ fn mempool_of(joined: &GroupEntry) -> Result<&Mempool<Tokens>, Problem> {
 }
 
 fn parse_address(text: &str) -> Result<Address, Problem> {
-    text.parse().map_err(|error: aether_ledger::AddressError| {
+    typed::trim(text).parse().map_err(|error: aether_ledger::AddressError| {
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
     })
 }

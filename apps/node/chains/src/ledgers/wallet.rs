@@ -44,6 +44,18 @@ impl Wallet {
         Ok(self.file(name)?.exists())
     }
 
+    /// Returns the name of a key that is given by its name or by its address.
+    fn name_of(&self, who: &str) -> anyhow::Result<String> {
+        if !who.to_ascii_lowercase().starts_with("aeth1") || self.has(who).unwrap_or(false) {
+            return Ok(who.to_owned());
+        }
+        let wanted = self.address(who)?;
+        let found = self.list()?.into_iter().find(|(_, address)| *address == wanted);
+        let missing =
+            || format!("no key here has the address {who}: see `aether ledger keys list`");
+        found.map(|(name, _)| name).with_context(missing)
+    }
+
     /// Generates a key and stores it, prompting for a password.
     pub(super) fn generate(&self, name: &str) -> anyhow::Result<Address> {
         self.import(name, &identity::generate()?)
@@ -64,6 +76,7 @@ impl Wallet {
 
     /// Encrypts a key with a new password, from the terminal or else from a line of stdin.
     pub(super) fn change_password(&self, name: &str) -> anyhow::Result<Address> {
+        let name = &self.name_of(name)?;
         let key = self.open(name)?;
         let password = match io::stdin().is_terminal() {
             true => prompt_twice()?,
@@ -79,6 +92,7 @@ impl Wallet {
 
     /// Like [`open`](Self::open), but asks on the terminal even though stdin is a pipe.
     pub(super) fn open_for_signer(&self, name: &str) -> anyhow::Result<SecretKey> {
+        let name = &self.name_of(name)?;
         let file = self.read(name)?;
         let prompt = |_| rpassword::prompt_password(format!("password for key {name}: "));
         let password = std::env::var(PASSWORD).or_else(prompt).map_err(|_| no_terminal())?;
@@ -118,6 +132,7 @@ impl Wallet {
 
     /// Decrypts the named key for signing.
     pub(super) fn open(&self, name: &str) -> anyhow::Result<SecretKey> {
+        let name = &self.name_of(name)?;
         let file = self.read(name)?;
         let password = password(&format!("password for key {name}: "))?;
         Ok(file.open(&password)?)
@@ -129,7 +144,10 @@ impl Wallet {
             return Ok(address);
         }
         // Text with the address prefix is a mistyped address, not a key name.
-        ensure!(!who.contains("aeth1"), "invalid address {who}: wrong checksum, check for typos");
+        ensure!(
+            !who.to_ascii_lowercase().contains("aeth1") || self.has(who).unwrap_or(false),
+            "invalid address {who}: wrong checksum, check for typos"
+        );
         // Advise making a key only for one's own: whoever meant a payee would pay themselves.
         ensure!(
             who == "main" || self.has(who)?,

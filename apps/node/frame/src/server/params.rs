@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use aether_core::Hash;
 use aether_mesh::PeerId;
 use aether_node_api::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
+
+use crate::typed;
 
 /// Parses the `Last-Event-ID` of a reconnecting client (WHATWG HTML, section 9.2.4).
 pub fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
@@ -17,12 +20,28 @@ pub fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
 /// Maximum deadline that a client may request.
 const MAX_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Converts a requested deadline. An invalid duration counts as zero.
+/// Converts a requested deadline. The server has already refused an invalid one.
 pub fn deadline(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_DEADLINE)
 }
 
+fn invalid(why: String) -> Problem {
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why)
+}
+
 pub fn parse_peer(text: &str) -> Result<PeerId, Problem> {
-    let wrong = |_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid peer id");
-    text.parse().map_err(wrong)
+    typed::peer(text).map_err(|why| invalid(format!("invalid peer id {text:?}: {why}")))
+}
+
+/// Parses the id of a space, an escrow or whatever else `what` names.
+pub fn parse_id(what: &str, text: &str) -> Result<Hash, Problem> {
+    typed::hash(text).map_err(|why| invalid(format!("invalid {what} id {text:?}: {why}")))
+}
+
+/// Returns the length of a page. An empty page would look like the end of the list.
+pub fn page_limit<T: Ord + From<u8>>(limit: T, most: T) -> Result<T, Problem> {
+    if limit == T::from(0) {
+        return Err(invalid("invalid `limit` 0: give at least 1, or omit it".to_owned()));
+    }
+    Ok(limit.min(most))
 }

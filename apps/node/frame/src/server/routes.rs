@@ -1,13 +1,13 @@
 //! A feature's route table. No route can be added without a role and a limit on its body.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use aether_mesh::access::Role;
 use axum::{Router, extract::DefaultBodyLimit, middleware};
 use utoipa::ToSchema;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter, UtoipaMethodRouterExt as _};
 
-use super::{RouterState, auth::Auth, form, memory, openapi};
+use super::{RouterState, auth::Auth, form, memory, openapi, spelling};
 
 /// Maximum size in bytes of a call's JSON arguments, or of one write to a map or document.
 const MAX_ARGUMENTS: usize = 4 << 20;
@@ -173,10 +173,17 @@ impl Routes {
     }
 
     fn add(mut self, role: Option<Role>, input: Input, mut handlers: Handlers) -> Self {
+        let mut expected = Vec::new();
         for (path, item) in &mut handlers.1.paths {
-            for (method, _) in openapi::operations(item) {
+            for (method, operation) in openapi::operations(item) {
+                expected.extend(spelling::Expected::of(method, operation, input.limit.is_none()));
                 self.table.push(Route { method, path: path.clone(), role, input, tag: self.tag });
             }
+        }
+        if !expected.is_empty() {
+            let expected: Arc<[_]> = expected.into();
+            handlers =
+                handlers.layer(middleware::map_request_with_state(expected, spelling::normalize));
         }
         if input.is_file {
             handlers = handlers.layer(middleware::from_fn(form::single_file));

@@ -20,7 +20,7 @@ pub const DEFAULT_API: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHO
 #[serde(default, deny_unknown_fields)]
 pub struct Api {
     /// The listen address; port 0 picks any free port.
-    #[serde(deserialize_with = "super::values::word")]
+    #[serde(deserialize_with = "super::values::socket")]
     pub listen: SocketAddr,
     /// Allowed host names, in addition to `localhost` and IP addresses.
     #[serde(deserialize_with = "super::values::words")]

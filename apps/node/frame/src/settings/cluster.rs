@@ -7,6 +7,7 @@ use aether_ledger::Address;
 use serde::{Deserialize, Serialize};
 
 use super::{Key, Section, SettingsError, Sources, key, values};
+use crate::typed;
 
 const SECRET: Domain = Domain::new("aether 2026-12 cluster secret v1");
 
@@ -72,8 +73,8 @@ impl ClusterSettings {
         for entry in &self.accounts {
             let wrong = || format!("invalid account {entry:?}: expected ADDRESS=COINS");
             let (address, coins) = entry.split_once('=').ok_or_else(wrong)?;
-            let address = address.parse().map_err(|_| wrong())?;
-            let coins: u64 = coins.parse().map_err(|_| wrong())?;
+            let address = typed::trimmed(address).map_err(|_| wrong())?;
+            let coins: u64 = typed::number(coins).map_err(|why| format!("{}: {why}", wrong()))?;
             total = total.checked_add(coins).ok_or("the balances add up to more than 2^64 - 1")?;
             *accounts.entry(address).or_default() += coins;
         }

@@ -50,6 +50,7 @@ pub const fn array<const N: usize>(mut schemas: &[Schema]) -> [Key; N] {
 pub fn default_file(keys: &[Key]) -> String {
     let mut text = String::from(
         "# Settings of an Aether node. Commented-out keys have their default or are unset.\n\
+         # A limit of 0 never means \"no limit\". Sizes and times take units: 8GiB, 30s.\n\
          # Variables such as AETHER_NETWORK__SEEDS and flags of `aether run` override this file.\n",
     );
     let mut section = "";

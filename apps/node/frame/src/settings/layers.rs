@@ -15,6 +15,7 @@ use figment::{
 use toml::{Spanned, de::DeTable};
 
 use super::{Key, keys, values};
+use crate::typed;
 
 /// `AETHER_*` variables that the program or its build reads directly, and that aren't settings.
 const OTHER_VARIABLES: [&str; 11] = [
@@ -197,7 +198,8 @@ pub(super) fn check_key(known: &[Key], given: &Override) -> Result<(), SettingsE
 
 /// Reads a file's values, each with its line number.
 pub(super) fn from_file(path: &Path) -> Result<Vec<Override>, SettingsError> {
-    let text = std::fs::read_to_string(path)
+    let text = std::fs::read(path)
+        .and_then(|bytes| typed::decode(&bytes))
         .map_err(|source| SettingsError::Read { path: path.to_path_buf(), source })?;
     let line_at = |offset: usize| 1 + text[..offset.min(text.len())].matches('\n').count();
     let syntax = |error: toml::de::Error| SettingsError::Syntax {

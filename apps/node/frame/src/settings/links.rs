@@ -5,7 +5,8 @@ use std::{num::NonZeroU64, time::Duration};
 use aether_mesh::{Config, Preset};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use super::{Key, Section, SettingsError, Sources, key, parse_size, values};
+use super::{Key, Section, SettingsError, Sources, key, values};
+use crate::typed;
 
 /// The lowest cap in bytes per second. Below it, a node would hardly stay in its mesh.
 const MIN_RATE: u64 = 16_000;
@@ -48,9 +49,9 @@ struct Rate(NonZeroU64);
 
 /// Parses a rate. The unit must say whether bits or bytes are meant, which `mb/s` doesn't.
 fn parse_rate(text: &str) -> Result<Rate, String> {
-    let amount = text.trim().trim_end_matches("/s");
+    let amount = typed::trim(text).trim_end_matches("/s");
     let without = |units: &[&str]| units.iter().find_map(|unit| amount.strip_suffix(unit));
-    let parse = |size: &str| parse_size(size.trim()).ok().filter(|_| !size.ends_with(['b', 'B']));
+    let parse = |size: &str| typed::size(size).ok().filter(|_| !size.ends_with(['b', 'B']));
     let bits = without(&["bit", "bits", "Bit", "bps"]).and_then(parse);
     let bytes = bits.map(|bits| bits / 8).or_else(|| without(&["B", "Bps"]).and_then(parse));
     let bytes = bytes.ok_or_else(|| {

@@ -130,7 +130,7 @@ pub struct Network {
     #[serde(deserialize_with = "values::words")]
     pub dns: Vec<String>,
     /// The DNS server to query.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub dns_server: Option<SocketAddr>,
     /// Whether to discover nodes on the local network.
     #[serde(deserialize_with = "values::some_word")]

@@ -4,6 +4,7 @@
 use std::{fs::File, io::Read as _, path::Path};
 
 use super::{Key, Override, SettingsError, key, values};
+use crate::typed;
 
 const SUFFIX: &str = "_file";
 
@@ -72,9 +73,8 @@ fn read(path: &Path) -> Result<String, String> {
     if bytes.len() as u64 > MAX_SIZE {
         return Err("it is larger than 64 KiB; name a file that holds only the secret".to_owned());
     }
-    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or("it is not UTF-8 text; save it as UTF-8")?.replace("\r\n", "\n");
-    match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
+    let text = typed::decode(&bytes).map_err(|error| error.to_string())?.replace("\r\n", "\n");
+    match text.trim_end_matches(['\r', '\n']) {
         secret if secret.trim().is_empty() => Err("it is empty; put the secret in it".to_owned()),
         secret => Ok(secret.to_owned()),
     }

@@ -1,6 +1,6 @@
 //! Value deserializers. Files supply typed values or text; variables and flags supply text.
 
-use std::{path::PathBuf, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use aether_mesh::Multiaddr;
 use figment::value::Value;
@@ -9,6 +9,31 @@ use serde::{
     de::{DeserializeOwned, Error},
 };
 
+use crate::typed;
+
+/// Returns a value as it would be written in a variable.
+pub(super) fn spelling(value: &Value) -> String {
+    value.as_str().map_or_else(|| serde_json::json!(value).to_string(), str::to_owned)
+}
+
+/// Deserializes a value with one of the parsers of [`typed`].
+fn parsed<'de, D: Deserializer<'de>, T>(
+    deserializer: D,
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<T, D::Error> {
+    parse(&spelling(&<Value as Deserialize>::deserialize(deserializer)?)).map_err(D::Error::custom)
+}
+
+pub(super) fn socket<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::Error> {
+    parsed(deserializer, typed::socket)
+}
+
+pub fn some_socket<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<SocketAddr>, D::Error> {
+    socket(deserializer).map(Some)
+}
+
 /// Deserializes a number, boolean or name, also from its text form.
 pub fn word<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
@@ -16,33 +41,24 @@ where
     T: DeserializeOwned,
 {
     let given = <Value as Deserialize>::deserialize(deserializer)?;
-    let text = given.as_str().map(|text| text.trim().to_owned());
-    let value = match &text {
-        Some(text) => match (text.parse::<i64>(), text.parse::<bool>()) {
-            (Ok(number), _) => number.into(),
-            (_, Ok(truth)) => truth.into(),
-            _ => resolve_localhost(text).into(),
-        },
-        None => given,
+    let text = spelling(&given);
+    let text = typed::trim(&text);
+    let number = typed::number::<i64>(text);
+    let given = match &number {
+        Ok(number) => Value::from(*number),
+        Err(_) if given.as_str().is_some() => text.into(),
+        Err(_) => given,
     };
-    let lower = Value::from(text.as_deref().unwrap_or_default().to_lowercase());
-    if let (Err(_), Ok(parsed)) = (value.deserialize::<T>(), lower.deserialize::<T>())
-        && text.is_some()
-    {
-        return Ok(parsed);
-    }
-    value.deserialize().map_err(|error: figment::Error| match text {
-        Some(text) => D::Error::custom(format!("{text:?}: {}", error.kind)),
-        None => D::Error::custom(error.kind),
+    given.deserialize().or_else(|error: figment::Error| {
+        let others = [typed::truth(text).ok().map(Value::from), Some(text.to_lowercase().into())];
+        let found = others.iter().flatten().find_map(|other| other.deserialize().ok());
+        let takes_numbers = Value::from(1).deserialize::<T>().is_ok();
+        found.ok_or_else(|| match typed::number::<u64>(text) {
+            Err(why) if takes_numbers => D::Error::custom(why),
+            Ok(0) if takes_numbers => D::Error::custom("must be at least 1, not 0"),
+            _ => D::Error::custom(format!("{text:?}: {}", error.kind)),
+        })
     })
-}
-
-/// Rewrites `localhost:PORT` as a socket address, and leaves any other text as it is.
-pub fn resolve_localhost(text: &str) -> String {
-    match text.split_once(':') {
-        Some((host, port)) if host.eq_ignore_ascii_case("localhost") => format!("127.0.0.1:{port}"),
-        _ => text.to_owned(),
-    }
 }
 
 pub fn some_word<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
@@ -61,16 +77,6 @@ pub fn expand_home(path: PathBuf) -> PathBuf {
     }
 }
 
-/// Parses a number of bytes. `G` and `GB` are powers of 1,000; `Gi` and `GiB` are powers of 1,024.
-pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
-    parse_size::parse_size(text).map_err(|error| match error {
-        parse_size::Error::PosOverflow => format!("size {text:?} is too large"),
-        _ => format!(
-            "invalid size {text:?}: expected a number of bytes, or a size such as 500MB or 8GiB"
-        ),
-    })
-}
-
 /// Deserializes a number of bytes, or a size such as `8GiB`.
 pub fn some_size<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
@@ -79,7 +85,7 @@ where
 {
     let given = <Value as Deserialize>::deserialize(deserializer)?;
     let bytes = match given.as_str() {
-        Some(text) => parse_size(text).map_err(D::Error::custom)?.into(),
+        Some(text) => typed::size(text).map_err(D::Error::custom)?.into(),
         None => given,
     };
     bytes.deserialize().map(Some).map_err(|error: figment::Error| D::Error::custom(error.kind))
@@ -95,20 +101,10 @@ pub fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, 
     given.deserialize().map_err(|error: figment::Error| D::Error::custom(error.kind))
 }
 
-/// Parses a multiaddress, with a user-facing error message.
-pub fn parse_address(text: &str) -> Result<Multiaddr, String> {
-    text.parse().map_err(|_| {
-        format!(
-            "invalid multiaddress {text:?}: expected an address such as \
-             /ip4/192.0.2.1/udp/4001/quic-v1"
-        )
-    })
-}
-
 pub(super) fn addresses<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Multiaddr>, D::Error> {
-    let parse = |text: String| parse_address(&text).map_err(D::Error::custom);
+    let parse = |text: String| typed::multiaddress(&text).map_err(D::Error::custom);
     words(deserializer)?.into_iter().map(parse).collect()
 }
 
@@ -142,7 +138,7 @@ pub fn parse_filter(text: &str) -> Result<String, String> {
 pub(super) fn ticket<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
-    let text = String::deserialize(deserializer)?;
+    let text = typed::ticket(&String::deserialize(deserializer)?);
     match aether_mesh::access::Ticket::parse(&text) {
         Ok(_) => Ok(Some(text)),
         Err(error) => Err(D::Error::custom(error)),
@@ -151,9 +147,7 @@ pub(super) fn ticket<'de, D: Deserializer<'de>>(
 
 /// Deserializes a duration such as `5m`.
 pub fn some_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    let time = humantime::parse_duration(text.trim());
-    time.map(Some).map_err(|error| D::Error::custom(format!("{text:?}: {error}")))
+    parsed(deserializer, typed::duration).map(Some)
 }
 
 pub fn time_text<S: serde::Serializer>(

@@ -1,9 +1,6 @@
 //! The connection from a command to a running node.
 
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use aether_node_api::{
     client::{ApiFile, Client, ClientError, ClientOptions},
@@ -12,7 +9,7 @@ use aether_node_api::{
 use anyhow::Context as _;
 
 use super::{Common, NoNode, Remote, system_node::SystemNode};
-use crate::settings::values::resolve_localhost;
+use crate::typed;
 
 const START_SERVICE: &str = "start it, as with `sudo systemctl start aether`";
 
@@ -33,8 +30,9 @@ impl Connected {
     pub fn new(common: &Common, remote: &Remote) -> anyhow::Result<Self> {
         if let Some(url) = &remote.api {
             // `aether run --api` takes an address, so take the same here.
-            let is_address = resolve_localhost(url).parse::<SocketAddr>().is_ok();
-            let url = &if is_address { format!("http://{url}") } else { url.clone() };
+            let url = typed::trim(url);
+            let is_address = typed::socket(url).is_ok();
+            let url = &if is_address { format!("http://{url}") } else { url.to_owned() };
             return Ok(Self {
                 client: Client::with(url, &remote.apply_to(ClientOptions::default()))?,
                 url_source: "from --api or AETHER_API".into(),

@@ -1,11 +1,17 @@
 //! The flags of all commands, and the parsers of common values.
 
-use std::{path::PathBuf, time::Duration};
+use std::{convert::Infallible, path::PathBuf, time::Duration};
 
-use aether_mesh::PeerId;
 use clap::{Args, ValueEnum};
 
-use crate::settings::{Override, Schema, SettingsError, Sources};
+use super::output;
+use crate::{
+    settings::{Override, Schema, SettingsError, Sources},
+    typed,
+};
+
+/// The longest time that a flag takes. Every clock can add it.
+const MAX_TIME: Duration = Duration::from_secs(10_000 * 31_557_600);
 
 /// Flags shared by all commands.
 #[derive(Debug, Args)]
@@ -33,15 +39,6 @@ pub enum Output {
     Json,
 }
 
-pub fn time(text: &str) -> Result<Duration, humantime::DurationError> {
-    humantime::parse_duration(text)
-}
-
-/// Parses a flag that takes bytes, as the settings do: `4096`, `500MB`, `8GiB`.
-pub fn size(text: &str) -> Result<u64, String> {
-    crate::settings::parse_size(text)
-}
-
 impl Common {
     pub fn data_folder(&self) -> Result<PathBuf, SettingsError> {
         Ok(self.settings()?.node.data)
@@ -59,7 +56,40 @@ impl Common {
     }
 }
 
-/// Parses a node's id.
-pub fn peer(text: &str) -> Result<PeerId, &'static str> {
-    text.parse().map_err(|_| "expected a whole peer id such as 12D3KooW…, as `aether peers` lists")
+/// Parses how long to wait. Nobody waits for months, so `5M` is refused.
+pub fn time(text: &str) -> Result<Duration, String> {
+    if typed::has_bare_months(text) {
+        return Err("the unit M is ambiguous: write `m` for minutes, or `months`".to_owned());
+    }
+    lifetime(text)
+}
+
+/// Parses how long something lasts. Scripts may have `6M` for months, so that only warns.
+pub fn lifetime(text: &str) -> Result<Duration, String> {
+    let time = typed::duration(text)?;
+    if time > MAX_TIME {
+        return Err(format!("time {text:?} is too long: the limit is 10000 years"));
+    }
+    if typed::has_bare_months(text) {
+        output::note(&format!("warning: {text} is read as months; for minutes, write `m`"));
+    }
+    Ok(time)
+}
+
+/// Parses a lifetime that is kept in whole seconds, and so must not be rounded to none.
+pub fn whole_lifetime(text: &str) -> Result<Duration, String> {
+    match lifetime(text)? {
+        time if time.as_secs() == 0 && !time.is_zero() => Err("expected at least 1s".to_owned()),
+        time => Ok(time),
+    }
+}
+
+/// Respells an id. The node says whether it is valid.
+pub fn hex_id(text: &str) -> Result<String, Infallible> {
+    Ok(typed::hex_id(text))
+}
+
+/// Respells a ticket. It never fails, since clap would print the secret.
+pub fn ticket(text: &str) -> Result<String, Infallible> {
+    Ok(typed::ticket(text))
 }

@@ -1,14 +1,15 @@
 //! Arguments that may come from stdin.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, IsTerminal as _, Read as _},
     path::Path,
 };
 
-use aether_tables::exact_json;
 use anyhow::Context as _;
 use serde_json::Value;
+
+use crate::typed;
 
 /// Reads stdin, but stops one byte past `limit`, which is enough for the node to refuse it.
 pub fn read_stdin(limit: usize) -> anyhow::Result<Vec<u8>> {
@@ -17,26 +18,45 @@ pub fn read_stdin(limit: usize) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Parses a value from the command line, or from stdin for `-`.
-pub fn read_value(mut text: String, is_text: bool) -> anyhow::Result<Value> {
-    if text == "-" {
-        text.clear();
-        io::stdin().read_to_string(&mut text).context("can't read the value")?;
+/// Reads a file, or stdin for `-`.
+pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    if path != Path::new("-") {
+        return fs::read(path);
     }
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Reads a text file, or stdin for `-`, as editors and shells save it.
+pub fn read_text(path: &Path) -> anyhow::Result<String> {
+    let name = if path == Path::new("-") { Path::new("stdin") } else { path };
+    let text = read_file(path).and_then(|bytes| typed::decode(&bytes));
+    text.with_context(|| format!("can't read {}", name.display()))
+}
+
+/// Returns an argument, or the text on stdin for `-`.
+pub fn or_stdin(text: String) -> anyhow::Result<String> {
+    if text == "-" { read_text(Path::new("-")) } else { Ok(text) }
+}
+
+/// Parses a value from the command line, or from stdin for `-`.
+pub fn read_value(text: String, is_text: bool) -> anyhow::Result<Value> {
     match is_text {
+        true if text == "-" => {
+            let text = read_file(Path::new("-")).and_then(typed::content);
+            Ok(Value::String(text.context("can't read the value")?))
+        }
         true => Ok(Value::String(text)),
-        false => exact_json::value(text.as_bytes())
+        false => typed::json(&or_stdin(text)?)
+            .map_err(anyhow::Error::msg)
             .context("invalid JSON value; quote a string as '\"text\"', or pass --text"),
     }
 }
 
 /// Returns the given ticket, or reads it from stdin for `-`.
-pub fn read_ticket(mut text: String) -> anyhow::Result<String> {
-    if text == "-" {
-        text.clear();
-        io::stdin().read_to_string(&mut text).context("can't read the ticket")?;
-    }
-    Ok(text.trim().to_owned())
+pub fn read_ticket(text: String) -> anyhow::Result<String> {
+    Ok(typed::ticket(&or_stdin(text)?))
 }
 
 /// Reads a small file with a secret, or stdin for `-`, in UTF-8 or as Windows writes UTF-16.
@@ -50,15 +70,7 @@ pub fn read_secret_file(path: &Path) -> anyhow::Result<String> {
             File::open(path).and_then(|file| file.take(MAX_BYTES as u64).read_to_end(&mut bytes));
         read.with_context(|| format!("can't read {}", path.display()))?;
     }
-    let text = match bytes.strip_prefix(&[0xff, 0xfe]) {
-        Some(units) => {
-            let units = units.as_chunks().0.iter().copied().map(u16::from_le_bytes);
-            char::decode_utf16(units).collect::<Result<String, _>>().ok()
-        }
-        None => String::from_utf8(bytes).ok(),
-    };
-    let text = text.with_context(|| format!("{} is not text: save it as UTF-8", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    typed::decode(&bytes).with_context(|| format!("can't read {}", path.display()))
 }
 
 /// Asks for a secret without showing it. `flag` is what a script gives instead.

@@ -5,6 +5,8 @@ use std::{convert::Infallible, fmt, path::PathBuf, str::FromStr};
 use aether_node_api::client::ClientOptions;
 use clap::Args;
 
+use crate::typed;
+
 /// The place of these flags in a help text: after those of the command itself.
 const LAST: usize = 900;
 
@@ -56,7 +58,7 @@ impl Remote {
     }
 }
 
-/// A string that is redacted in debug output.
+/// A token, which is redacted in debug output.
 #[derive(Clone)]
 pub struct Secret(pub String);
 
@@ -64,7 +66,7 @@ impl FromStr for Secret {
     type Err = Infallible;
 
     fn from_str(text: &str) -> Result<Self, Infallible> {
-        Ok(Self(text.to_owned()))
+        Ok(Self(typed::ticket(text)))
     }
 }
 

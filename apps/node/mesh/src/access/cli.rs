@@ -3,7 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use aether_mesh::access::Role;
-use aether_node_frame::terminal::{Remote, Secret, time};
+use aether_node_frame::{
+    terminal::{Remote, Secret, lifetime, ticket},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 /// Commands of `aether api`.
@@ -13,9 +16,10 @@ pub enum Api {
     Token {
         /// Role to grant: reader, writer, validator or admin
         #[arg(long, default_value = "reader")]
+        #[arg(value_parser = typed::lowercase::<Role>)]
         role: Role,
         /// How long the token is valid, at most 366d
-        #[arg(long, value_name = "TIME", default_value = "90d", value_parser = time)]
+        #[arg(long, value_name = "TIME", default_value = "90d", value_parser = lifetime)]
         expires: Duration,
     },
     /// Permanently revoke an API token of this node
@@ -50,13 +54,14 @@ pub enum Mesh {
         #[command(flatten)]
         granted: GrantArgs,
         /// How long the invite is valid
-        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
+        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = lifetime)]
         expires: Duration,
         /// Nodes to bootstrap from [default: the local node and members known to it]
         #[arg(long, value_name = "ADDR", num_args = 1..)]
         seed: Vec<String>,
         /// Derive a more restricted invite from this one; needs no admin key
         #[arg(long, value_name = "INVITE", conflicts_with_all = ["admin", "seed"])]
+        #[arg(value_parser = ticket)]
         from: Option<String>,
     },
     /// Print a signed membership for one node, with which it can join or renew without contacting
@@ -72,6 +77,7 @@ pub enum Mesh {
     /// Renew the running node's membership with one issued by an admin
     Accept {
         /// The membership
+        #[arg(value_parser = ticket)]
         membership: String,
         #[command(flatten)]
         remote: Remote,
@@ -79,6 +85,7 @@ pub enum Mesh {
     /// Permanently revoke a node, or all nodes that joined with an invite
     Revoke {
         /// A peer id, an invite or its id, or a revocation that was printed elsewhere
+        #[arg(value_parser = ticket)]
         what: String,
         #[command(flatten)]
         admin: AdminFolder,
@@ -119,8 +126,9 @@ pub struct AdminFolder {
 pub struct GrantArgs {
     /// Role to grant: reader, writer, validator or admin
     #[arg(long, default_value = "writer")]
+    #[arg(value_parser = typed::lowercase::<Role>)]
     pub role: Role,
     /// How long a membership, and each renewal of it, is valid
-    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = time)]
+    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = lifetime)]
     pub(crate) term: Duration,
 }

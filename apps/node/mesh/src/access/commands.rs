@@ -7,7 +7,6 @@ mod revocation;
 use std::path::{Path, PathBuf};
 
 use aether_mesh::{
-    PeerId,
     access::{Capability, Genesis, Membership, Pass, PublicKey, Revocations, remembered, wall_now},
     identity::{peer_id, public_key},
 };
@@ -16,7 +15,10 @@ use aether_node_api::{
     client::{ApiFile, Client, ClientError},
     node::{Peer, Status},
 };
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
+use aether_node_frame::{
+    terminal::{Common, Connected, Output, Remote, output, unchanged},
+    typed,
+};
 use anyhow::Context as _;
 use serde::Serialize;
 
@@ -63,8 +65,8 @@ impl AdminFolder {
 
 /// Parses a user-supplied peer id into its public key.
 pub(crate) fn key_of(peer: &str) -> anyhow::Result<PublicKey> {
-    let peer: Option<PeerId> = peer.trim().parse().ok();
-    let key = peer.as_ref().and_then(public_key);
+    let peer = typed::peer(peer).map_err(|why| anyhow::anyhow!("invalid peer id: {why}"))?;
+    let key = public_key(&peer);
     key.with_context(|| "invalid peer id: expected 12D3KooW..., as printed by `aether key show`")
 }
 
@@ -155,9 +157,15 @@ fn spare_folder(folder: &Path) -> PathBuf {
 }
 
 async fn accept(common: &Common, remote: &Remote, membership: &str) -> anyhow::Result<()> {
-    Membership::parse(membership)?;
+    let given = Membership::parse(membership)?;
     let node = Connected::new(common, remote)?;
+    let data = common.data_folder().ok().filter(|_| remote.api.is_none());
+    let held = data.and_then(|data| remembered(&data).ok()?);
     node.explain(node.client.accept(membership).await)?;
+    unchanged::note_if(
+        held.is_some_and(|held| held.capability == given.capability),
+        "the node already had this membership",
+    );
     output::note("accepted: the node now uses this membership");
     Ok(())
 }

@@ -10,7 +10,10 @@ use aether_node_api::{
     errors,
     problem::Problem,
 };
-use aether_node_frame::server::{Routes, Tag};
+use aether_node_frame::{
+    server::{Routes, Tag},
+    typed,
+};
 use axum::{Json, extract::State, http::StatusCode};
 use utoipa_axum::routes;
 
@@ -57,7 +60,7 @@ async fn revoke(
     State(api): State<Api>,
     Json(Token { token }): Json<Token>,
 ) -> Result<StatusCode, Problem> {
-    let revocation = Revocation::parse(&token).map_err(unprocessable)?;
+    let revocation = Revocation::parse(&typed::ticket(&token)).map_err(unprocessable)?;
     let tokens = api.tokens();
     match revocation.verify(tokens.genesis()) {
         Err(RevocationError::OtherMesh) => {
@@ -87,7 +90,7 @@ async fn accept(
     State(api): State<Api>,
     Json(Token { token }): Json<Token>,
 ) -> Result<StatusCode, Problem> {
-    let membership = Membership::parse(&token).map_err(unprocessable)?;
+    let membership = Membership::parse(&typed::ticket(&token)).map_err(unprocessable)?;
     api.node().hold(membership.capability).await.map_err(problem)?;
     Ok(StatusCode::ACCEPTED)
 }

@@ -15,7 +15,7 @@ use aether_node_frame::{
     feature::StoredAccess,
     server::tokens::{self, ApiTokens},
     system,
-    terminal::{Common, Connected, NoNode, Output, Remote, Secret, output},
+    terminal::{Common, Connected, NoNode, Output, Remote, Secret, output, unchanged},
 };
 use anyhow::Context as _;
 use serde::Serialize;
@@ -127,6 +127,8 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     let revoked = key_of(&what.0, key.public())?;
     let issuer = Issuer::root(&tokens::genesis(key.public()), key.clone())?;
     let revocation = Revocation::sign(&issuer, revoked, wall_now())?;
+    let before = ApiTokens::open(&data, key.public(), wall_now());
+    let was_revoked = before.is_ok_and(|tokens| tokens.is_revoked(&revoked));
     if !send_revocation(common, remote, &revocation).await? {
         let file = ApiTokens::open(&data, key.public(), wall_now())?;
         file.revoke(revocation, wall_now())?;
@@ -134,6 +136,7 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
         #[cfg(unix)]
         system::give(&tokens::revocations_file(&data), &fs::metadata(&data)?)?;
     }
+    unchanged::note_if(was_revoked, "the token was already revoked");
     let revoked = peer_id(&revoked).to_string();
     // Only warn about an unknown id: the first release didn't record issued tokens.
     let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use aether_node_frame::terminal::{Remote, time};
+use aether_node_frame::terminal::{Remote, hex_id, time};
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
@@ -20,13 +20,14 @@ pub enum Blob {
     /// Fetch a blob, or a folder with its files, to the node, and optionally write it to a path
     Get {
         /// The blob's id
+        #[arg(value_parser = hex_id)]
         id: String,
         /// Destination path on the node's machine; must not exist
         path: Option<PathBuf>,
         /// Try this peer first
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
-        /// How long to search for a provider; 10s by default
+        /// How long to search for a provider; 10s by default, 1h at most
         #[arg(long, value_name = "TIME", value_parser = time)]
         timeout: Option<Duration>,
         #[command(flatten)]
@@ -35,8 +36,9 @@ pub enum Blob {
     /// Stream a blob's content to stdout while it is fetched
     Cat {
         /// The blob's id
+        #[arg(value_parser = hex_id)]
         id: String,
-        /// How long to search for a provider; 10s by default
+        /// How long to search for a provider; 10s by default, 1h at most
         #[arg(long, value_name = "TIME", value_parser = time)]
         timeout: Option<Duration>,
         #[command(flatten)]
@@ -50,6 +52,7 @@ pub enum Blob {
     /// Protect a blob, or a folder with its files, from eviction
     Pin {
         /// The blob's id
+        #[arg(value_parser = hex_id)]
         id: String,
         /// The pin's name: 1 to 64 characters from a-z, 0-9, _ and -
         #[arg(long, default_value = "cli")]
@@ -63,6 +66,7 @@ pub enum Blob {
     /// Remove a pin
     Unpin {
         /// The blob's id
+        #[arg(value_parser = hex_id)]
         id: String,
         /// The pin's name
         #[arg(long, default_value = "cli")]
@@ -73,6 +77,7 @@ pub enum Blob {
     /// Remove a blob that is neither in use nor pinned
     Remove {
         /// The blob's id
+        #[arg(value_parser = hex_id)]
         id: String,
         #[command(flatten)]
         remote: Remote,

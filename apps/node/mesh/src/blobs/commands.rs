@@ -12,7 +12,7 @@ use aether_node_api::{
     client::{ClientError, Events},
 };
 use aether_node_frame::terminal::{
-    Common, Connected, NoNode, Output, Remote, output, until_stopped,
+    Common, Connected, NoNode, Output, Remote, output, unchanged, until_stopped,
 };
 use aether_process::check_program;
 use anyhow::{Context as _, bail};
@@ -41,8 +41,7 @@ async fn run(common: &Common, command: Blob) -> anyhow::Result<()> {
             pin(&Connected::new(common, &remote)?, &id, &name, content).await
         }
         Blob::Unpin { id, name, remote } => {
-            let node = Connected::new(common, &remote)?;
-            node.explain(node.client.unpin_blob(&id, &name).await)
+            unpin(&Connected::new(common, &remote)?, &id, &name).await
         }
         Blob::Remove { id, remote } => {
             let node = Connected::new(common, &remote)?;
@@ -107,12 +106,40 @@ async fn pin(node: &Connected, id: &str, name: &str, is_folder: bool) -> anyhow:
         }
         pinned => node.explain(pinned)?,
     }
+    // A pin that is repeated for a folder may newly protect its files.
+    let pins =
+        |all: &[BlobInfo]| Vec::from_iter(all.iter().map(|blob| (blob.pins.len(), blob.kept)));
+    if held.iter().any(|blob| blob.id == id && blob.pins.iter().any(|pin| pin == name))
+        && let Some(after) = unchanged::look(node.client.blobs()).await
+    {
+        unchanged::note_if(
+            pins(&held) == pins(&after.blobs),
+            &format!("the blob already has the pin {name:?}"),
+        );
+    }
     if !is_held {
         output::note(&format!(
             "pinned, but the node doesn't hold it yet: run `aether blob get {id}`{}",
             if is_folder { "" } else { ", and pin it again if it is a folder" }
         ));
     }
+    Ok(())
+}
+
+async fn unpin(node: &Connected, id: &str, name: &str) -> anyhow::Result<()> {
+    let before = unchanged::look(node.client.blobs()).await;
+    node.explain(node.client.unpin_blob(id, name).await)?;
+    let Some(before) = before else { return Ok(()) };
+    let Some(blob) = before.blobs.iter().find(|blob| blob.id == id) else {
+        output::note("the node doesn't hold this blob: nothing changed, unless it had this pin");
+        return Ok(());
+    };
+    let why = match &blob.pins[..] {
+        [] if blob.kept => "the blob is kept by the pin of its folder".to_owned(),
+        [] => "the blob has no pin".to_owned(),
+        pins => format!("the blob has no pin {name:?}; pass --name {}", pins.join(" or ")),
+    };
+    unchanged::note_if(blob.pins.iter().all(|pin| pin != name), &why);
     Ok(())
 }
 

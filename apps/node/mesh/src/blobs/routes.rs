@@ -6,7 +6,7 @@ mod upload;
 use std::{path::PathBuf, time::Duration};
 
 use aether_mesh::{
-    BlobId, Blobs, GetError, PeerId,
+    BlobId, Blobs, GetError,
     access::Role,
     blobs::{BlobInfo, BlobStatus, GROUP, PinScope},
 };
@@ -14,7 +14,10 @@ use aether_node_api::{
     blobs::{Blob, BlobAdded, BlobEvent, BlobPin, BlobsHeld},
     problem::Problem,
 };
-use aether_node_frame::server::{Input, Routes, Tag, progress_stream};
+use aether_node_frame::{
+    server::{Input, Routes, Tag, params, progress_stream},
+    typed,
+};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -54,8 +57,7 @@ pub(super) fn table() -> Routes {
 /// Returns the node's blob handle with the requested lookup timeout.
 async fn blobs_with_timeout(api: &Api, seconds: Option<f64>) -> Result<Blobs, Problem> {
     let timeout = match seconds {
-        // An invalid duration counts as zero.
-        Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_TIMEOUT),
+        Some(seconds) => params::deadline(seconds).min(MAX_TIMEOUT),
         None if api.node().status().await?.connections.is_empty() => OFFLINE_TIMEOUT,
         None => LOOKUP_TIMEOUT,
     };
@@ -63,8 +65,9 @@ async fn blobs_with_timeout(api: &Api, seconds: Option<f64>) -> Result<Blobs, Pr
 }
 
 fn parse(id: &str) -> Result<BlobId, Problem> {
-    id.parse().map_err(|_| {
-        let detail = format!("invalid blob id {id:?}: expected 64 lower-case hexadecimal digits");
+    typed::hex_id(id).parse().map_err(|_| {
+        let detail =
+            format!("invalid blob id {id:?}: ids are printed as 64 lower-case hexadecimal digits");
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
     })
 }
@@ -232,11 +235,7 @@ async fn get(
     let blobs = blobs_with_timeout(&api, query.timeout_seconds).await?;
     let mut getting = blobs.get(id).progress(progress);
     if let Some(from) = &query.from {
-        let peer: PeerId = from.parse().map_err(|_| {
-            let detail = format!("invalid peer id {from:?}");
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
-        })?;
-        getting = getting.from(peer);
+        getting = getting.from(params::parse_peer(from)?);
     }
     if query.content {
         getting = getting.with_content();

@@ -19,7 +19,7 @@ use aether_node_frame::{
     findings,
     replication::{Subject, readers},
     server::{Routes, Tag, openapi},
-    settings::parse_address,
+    typed,
 };
 use axum::{
     Json,
@@ -235,7 +235,7 @@ fn from_connection(connection: &Connection) -> Peer {
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 async fn dial(State(api): State<Api>, Json(dial): Json<Dial>) -> Result<StatusCode, Problem> {
-    let address = parse_address(&dial.address)
+    let address = typed::multiaddress(&dial.address)
         .map_err(|detail| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail))?;
     api.node().dial(address).await?;
     Ok(StatusCode::ACCEPTED)

@@ -24,7 +24,7 @@ pub struct ServiceCall {
     pub(crate) arguments: String,
     #[command(flatten)]
     pub remote: Remote,
-    /// Time limit for the call, including retries
+    /// Time limit for the call, including retries; at most a day
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
     pub(crate) deadline: Duration,
     /// Allow retries: making the call twice has the same effect as making it once

@@ -1,12 +1,10 @@
 //! `aether service`.
 
-use std::io::Read as _;
-
 use aether_node_api::services::{Instance, Item, NodeReply, client};
-use aether_node_frame::terminal::{
-    Common, Connected, NoNode, Output, Remote, output, until_stopped,
+use aether_node_frame::{
+    terminal::{Common, Connected, NoNode, Output, Remote, input::or_stdin, output, until_stopped},
+    typed,
 };
-use aether_tables::exact_json;
 use anyhow::Context as _;
 use comfy_table::{Cell, Color};
 use futures::StreamExt as _;
@@ -61,12 +59,8 @@ fn row(instance: &Instance) -> Vec<Cell> {
 }
 
 async fn run(common: &Common, args: ServiceCall) -> anyhow::Result<()> {
-    let mut text = args.arguments;
-    if text == "-" {
-        text.clear();
-        std::io::stdin().read_to_string(&mut text).context("can't read the arguments")?;
-    }
-    let arguments = exact_json::value(text.as_bytes())
+    let arguments = typed::json(&or_stdin(args.arguments)?)
+        .map_err(anyhow::Error::msg)
         .context("invalid JSON arguments; quote a string as '\"text\"'")?;
     let node = Connected::new(common, &args.remote)?;
     let call = client::ServiceCall {

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use aether_node_frame::terminal::{Remote, time};
+use aether_node_frame::{
+    terminal::{Remote, time},
+    typed,
+};
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
@@ -15,6 +18,7 @@ pub enum Topic {
         remote: Remote,
         /// Wait until this many connected nodes subscribe to the topic
         #[arg(long, value_name = "NODES", default_value_t = 0)]
+        #[arg(value_parser = typed::number::<usize>)]
         wait: usize,
         /// How long to wait for the subscribers
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
@@ -30,7 +34,7 @@ pub enum Topic {
         #[command(flatten)]
         remote: Remote,
         /// Stop after this many messages
-        #[arg(long, value_name = "MESSAGES")]
+        #[arg(long, value_name = "MESSAGES", value_parser = typed::number::<u64>)]
         count: Option<u64>,
         /// Stop after this long; exits with 4 if --count was not reached
         #[arg(long, value_name = "TIME", value_parser = time)]

@@ -1,7 +1,10 @@
 //! Section `traces`: where spans go, and which are recorded.
 
 use aether_mesh::traces::Options;
-use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
+use aether_node_frame::{
+    settings::{Key, Section, SettingsError, Sources, key, values},
+    typed,
+};
 use percent_encoding::percent_decode_str;
 use reqwest::{
     Url,
@@ -45,7 +48,12 @@ impl Default for TracesSettings {
 /// Deserializes a number from 0 to 1, also from its text form.
 fn ratio<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
     let given = serde_json::Value::deserialize(deserializer)?;
-    let number = given.as_f64().or_else(|| given.as_str()?.trim().parse().ok());
+    let written = given
+        .as_str()
+        .map(typed::decimal)
+        .transpose()
+        .map_err(|why| D::Error::custom(format!("{why}, from 0 to 1")))?;
+    let number = written.or(given.as_f64());
     number.filter(|number| (0.0..=1.0).contains(number)).ok_or_else(|| {
         D::Error::custom(format!("{given}: expected a number from 0 to 1, such as 0.01"))
     })

@@ -3,7 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use aether_node_api::diagnostics::AuditKind;
-use aether_node_frame::terminal::{Remote, time};
+use aether_node_frame::{
+    terminal::{Remote, time},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 use super::audit::MAX_ENTRIES;
@@ -42,7 +45,7 @@ pub(super) enum DebugCommand {
         kind: Option<AuditKind>,
         /// Show this many of the newest entries
         #[arg(long, default_value_t = 50)]
-        #[arg(value_parser = clap::value_parser!(u16).range(1..=MAX_ENTRIES as i64))]
+        #[arg(value_parser = typed::within::<u16>(1..=MAX_ENTRIES as u16))]
         limit: u16,
     },
 }

@@ -1,7 +1,9 @@
 //! `aether debug`.
 
 use aether_node_api::diagnostics::{AuditKind, AuditLog, LogLevel};
-use aether_node_frame::terminal::{Common, Connected, NoNode, Output, Remote, exit::Usage, output};
+use aether_node_frame::terminal::{
+    Common, Connected, NoNode, Output, Remote, exit::Usage, output, unchanged,
+};
 use anyhow::Context as _;
 
 use super::{
@@ -17,12 +19,16 @@ pub(crate) async fn debug(common: &Common, args: DebugArgs) -> anyhow::Result<()
         DebugCommand::Log { filter, time, reset } => {
             let filter = filter.as_deref().map(level::parse).transpose().map_err(Usage)?;
             let node = Connected::new(common, &remote)?;
+            let is_change = reset || filter.is_some();
+            let before = unchanged::look(node.client.log_level()).await.filter(|_| is_change);
             let level = match filter {
                 Some(filter) => node.client.set_log_level(&filter, time).await,
                 None if reset => node.client.reset_log_level().await,
                 None => node.client.log_level().await,
             };
-            print_level(common, &node.explain(level)?)
+            let level = node.explain(level)?;
+            unchanged::note_if(before.as_ref() == Some(&level), "this filter was already in force");
+            print_level(common, &level)
         }
         DebugCommand::Audit { kind, limit } => {
             print_audit(common, &read_audit(common, &remote, kind, limit.into()).await?)

@@ -21,6 +21,9 @@ pub fn config(common: &Common, command: &Config) -> anyhow::Result<()> {
         return Ok(output::line(keys::default_file(&keys::all(common.sections)).trim_end())?);
     }
     let settings = common.settings()?;
+    for warning in settings.warnings() {
+        output::note(&format!("warning: {warning}"));
+    }
     if matches!(command, Config::Show) {
         return show(common, &settings);
     }

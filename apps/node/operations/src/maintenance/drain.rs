@@ -15,7 +15,7 @@ use aether_node_api::{
 };
 use aether_node_frame::{
     replication::{can_spare_self, readers},
-    terminal::{Common, Connected, Output, TimedOut, output, until_stopped},
+    terminal::{Common, Connected, Output, TimedOut, output, unchanged, until_stopped},
 };
 use futures::future::try_join_all;
 
@@ -29,6 +29,12 @@ pub(crate) async fn drain(
     args: &Drain,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.remote)?;
+    if args.leave
+        && let Some(all) = unchanged::look(node.client.replication()).await
+    {
+        let is_member = all.iter().any(|one| raft_kinds.iter().any(|kind| kind.id == one.kind));
+        unchanged::note_if(!is_member, "this node is in no store, sharded map or broker");
+    }
     let mut drain = Draining { node, raft_kinds, leaves: args.leave, maps: BTreeSet::new() };
     let mut awaited = vec!["the node's answer".to_owned()];
     let poll = until_stopped(false, async {

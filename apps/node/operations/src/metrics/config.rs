@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MetricsSettings {
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub(super) listen: Option<SocketAddr>,
 }
 

@@ -1,7 +1,10 @@
 //! Section `dashboard`.
 
 use aether_mesh::PeerId;
-use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
+use aether_node_frame::{
+    settings::{Key, Section, SettingsError, Sources, key, values},
+    typed,
+};
 use serde::{Deserialize, Serialize};
 
 use super::roll::{MAX_NAME, clean_name};
@@ -41,7 +44,7 @@ impl DashboardSettings {
             "cluster" => Ok(Viewer::Cluster),
             "admins" => Ok(Viewer::Admins),
             "none" => Err("`none` can't be listed with other viewers".to_owned()),
-            peer => peer.parse().map(Viewer::Peer).map_err(|_| {
+            peer => typed::peer(peer).map(Viewer::Peer).map_err(|_| {
                 format!("invalid viewer {peer:?}: expected a peer id, cluster, admins, all or none")
             }),
         };

@@ -2,8 +2,8 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use aether_node_frame::terminal::time;
-use clap::{Args, Subcommand, value_parser};
+use aether_node_frame::{terminal::time, typed};
+use clap::{Args, Subcommand};
 
 use super::{control::check_delay, layout::MAX_NODES};
 
@@ -25,12 +25,13 @@ pub enum TestnetCommand {
     /// Print the shell commands that point aether, cast, etcdctl and nats at a node
     Env {
         /// The node's number
-        #[arg(default_value_t = 1)]
+        #[arg(default_value_t = 1, value_parser = typed::number::<u8>)]
         node: u8,
     },
     /// Print the nodes' logs
     Logs {
         /// Only this node's
+        #[arg(value_parser = typed::number::<u8>)]
         node: Option<u8>,
         /// Keep printing new lines
         #[arg(short, long)]
@@ -41,11 +42,13 @@ pub enum TestnetCommand {
     /// Kill a node, as a power cut does
     Kill {
         /// The node's number
+        #[arg(value_parser = typed::number::<u8>)]
         node: u8,
     },
     /// Start a node again, after stopping it if it runs
     Restart {
         /// The node's number
+        #[arg(value_parser = typed::number::<u8>)]
         node: u8,
         /// Delete the node's data folder first, as if it had lost its disk
         #[arg(long)]
@@ -54,25 +57,29 @@ pub enum TestnetCommand {
     /// Suspend a node's process, so that it keeps its connections but doesn't answer
     Pause {
         /// The node's number
+        #[arg(value_parser = typed::number::<u8>)]
         node: u8,
     },
     /// Cut these nodes off from the others; they still reach each other, and clients reach them
     Cut {
         /// The nodes' numbers
-        #[arg(required = true)]
+        #[arg(required = true, value_parser = typed::number::<u8>)]
         nodes: Vec<u8>,
     },
     /// Cut links one way: a node no longer hears these others, while they still hear it
     Deafen {
         /// The node's number
+        #[arg(value_parser = typed::number::<u8>)]
         node: u8,
         /// The numbers of the nodes that it no longer hears
         #[arg(long, required = true, num_args = 1.., value_name = "NODE")]
+        #[arg(value_parser = typed::number::<u8>)]
         to: Vec<u8>,
     },
     /// Delay all that a node receives from other nodes
     Delay {
         /// The node's number
+        #[arg(value_parser = typed::number::<u8>)]
         node: u8,
         /// The delay, such as 200ms; at most 10s
         #[arg(value_parser = delay)]
@@ -81,6 +88,7 @@ pub enum TestnetCommand {
     /// Make a node's disk seem full, so that its store refuses writes
     Fill {
         /// The node's number
+        #[arg(value_parser = typed::number::<u8>)]
         node: u8,
     },
     /// Undo all faults, and wait until all nodes are ready
@@ -109,13 +117,13 @@ pub struct Up {
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Shape {
     /// Number of nodes [default: 5, or as before]
-    #[arg(short, long, value_parser = value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
+    #[arg(short, long, value_parser = typed::within(1..=MAX_NODES))]
     pub(super) nodes: Option<u8>,
     /// Use ports from here up to 730 higher; 0 finds free ones [default: 7100, or as before]
-    #[arg(long, value_parser = value_parser!(u16).range(..=64_000))]
+    #[arg(long, value_parser = typed::within::<u16>(0..=64_000))]
     pub(super) port: Option<u16>,
 }
 
 fn delay(text: &str) -> Result<Duration, String> {
-    check_delay(time(text).map_err(|error| error.to_string())?)
+    check_delay(time(text)?)
 }

@@ -10,7 +10,9 @@ use std::{
 };
 
 use aether_node_api::{sites::SiteSource, testnet::TestnetProcess as Process};
-use aether_node_frame::terminal::{Common, Interrupted, Output, TimedOut, output, until_stopped};
+use aether_node_frame::terminal::{
+    Common, Interrupted, Output, TimedOut, output, unchanged, until_stopped,
+};
 use aether_node_mesh::blobs::commands::follow;
 use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
@@ -74,7 +76,12 @@ pub(crate) async fn testnet(common: &Common, args: Testnet) -> anyhow::Result<()
         TestnetCommand::Fill { node } => Request::Fill(node),
         TestnetCommand::Heal => Request::Heal,
     };
+    let before = match request {
+        Request::Status => None,
+        _ => unchanged::look(ask(folder, &Request::Status)).await,
+    };
     let mut states = ask(folder, &request).await?;
+    unchanged::note_if(before.as_ref() == Some(&states), "the nodes were already in this state");
     if matches!(request, Request::Add | Request::Restart { .. } | Request::Heal)
         && states.iter().all(is_sound)
     {

@@ -238,6 +238,13 @@ impl Supervisor {
         nodes.iter().try_for_each(|node| self.manifest.check_node(*node))?;
         let has_others = (1..=self.manifest.nodes).any(|node| !nodes.contains(&node));
         ensure!(has_others, "these are all the nodes: name only those on one side of the cut");
+        let old = self.slot(nodes[0])?.state.side;
+        let mut states = self.slots.iter().map(|slot| &slot.state);
+        let is_cut =
+            old != 0 && states.all(|state| (state.side == old) == nodes.contains(&state.node));
+        if is_cut {
+            return Ok(());
+        }
         let side = 1 + self.slots.iter().map(|slot| slot.state.side).max().unwrap_or_default();
         for node in nodes {
             self.slot(*node)?.state.side = side;

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use aether_node_frame::terminal::{Remote, time};
+use aether_node_frame::terminal::{Remote, hex_id, time};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
@@ -28,7 +28,7 @@ pub enum Attachment {
         #[arg(long)]
         force: bool,
         /// Choose among files that were put under this name concurrently
-        #[arg(long)]
+        #[arg(long, value_parser = hex_id)]
         id: Option<String>,
         /// How long to wait for a node that has the content; 10s by default
         #[arg(long, value_name = "TIME", value_parser = time)]

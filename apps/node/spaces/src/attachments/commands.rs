@@ -8,7 +8,9 @@ use std::{
 };
 
 use aether_node_api::client::Events;
-use aether_node_frame::terminal::{Common, Connected, Output, output, save_as, until_stopped};
+use aether_node_frame::terminal::{
+    Common, Connected, Output, output, save_as, unchanged, until_stopped,
+};
 use aether_store::files::Readers;
 use anyhow::{Context as _, bail, ensure};
 use bytes::{Bytes, BytesMut};
@@ -58,13 +60,26 @@ async fn run(common: &Common, command: Attachment) -> anyhow::Result<()> {
         }
         Attachment::Keep { target, timeout } => {
             let node = connect(common, &target, timeout)?;
-            node.explain(node.client.keep_attachment(&target.space, &target.name).await)
+            let was_local = is_local(&node, &target).await;
+            node.explain(node.client.keep_attachment(&target.space, &target.name).await)?;
+            if was_local == Some(true) {
+                output::note("the content was already on this node, which keeps it");
+            }
+            Ok(())
         }
         Attachment::Release { target } => {
             let node = connect(common, &target, None)?;
-            node.explain(node.client.release_attachment(&target.space, &target.name).await)
+            let was_local = is_local(&node, &target).await;
+            node.explain(node.client.release_attachment(&target.space, &target.name).await)?;
+            unchanged::note_if(was_local == Some(false), "the content was not on this node");
+            Ok(())
         }
     }
+}
+
+async fn is_local(node: &Connected, target: &Target) -> Option<bool> {
+    let page = unchanged::look(node.client.attachments(&target.space, &target.name, None)).await?;
+    page.attachments.first().filter(|file| file.name == target.name).map(|file| file.is_local)
 }
 
 fn connect(common: &Common, target: &Target, wait: Option<Duration>) -> anyhow::Result<Connected> {

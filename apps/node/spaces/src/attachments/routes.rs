@@ -9,7 +9,11 @@ use aether_node_api::{
     errors::error_chain,
     problem::Problem,
 };
-use aether_node_frame::server::{Input, Routes, Tag, body::BodyReader, params::deadline};
+use aether_node_frame::server::{
+    Input, Routes, Tag,
+    body::BodyReader,
+    params::{self, deadline},
+};
 use axum::{
     Json,
     body::Body,
@@ -60,7 +64,7 @@ async fn list(
 ) -> Result<Json<AttachmentPage>, Problem> {
     let files = files_of(&api, &space, None).await?;
     let _permit = api.work_permit().await?;
-    let limit = limit.unwrap_or(PAGE).clamp(1, PAGE);
+    let limit = params::page_limit(limit.unwrap_or(PAGE), PAGE)?;
     let read = tokio::task::spawn_blocking(move || {
         let page = files.list(&prefix, after.as_deref(), limit).map_err(problem)?;
         page.into_iter().map(|file| describe(&files, file)).collect::<Result<Vec<_>, _>>()

@@ -2,7 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use aether_node_frame::terminal::{Remote, time};
+use aether_node_frame::{
+    terminal::{Remote, time},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 /// Arguments that select a document.
@@ -92,7 +95,7 @@ pub struct DocWatchArgs {
     #[command(flatten)]
     pub(crate) paper: DocArgs,
     /// Stop after this many changes
-    #[arg(long, value_name = "CHANGES")]
+    #[arg(long, value_name = "CHANGES", value_parser = typed::number::<u64>)]
     pub count: Option<u64>,
     /// Stop after this long; exits with 4 if --count was not reached
     #[arg(long, value_name = "TIME", value_parser = time)]
@@ -107,7 +110,7 @@ pub struct PresenceArgs {
     #[arg(long, value_name = "VALUE")]
     pub say: Option<String>,
     /// Stop after this many lines
-    #[arg(long, value_name = "LINES")]
+    #[arg(long, value_name = "LINES", value_parser = typed::number::<u64>)]
     pub count: Option<u64>,
     /// Stop after this long; exits with 4 if --count was not reached
     #[arg(long, value_name = "TIME", value_parser = time)]

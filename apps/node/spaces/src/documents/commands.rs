@@ -17,7 +17,10 @@ use aether_node_api::{
     documents::{DocumentTurn, DocumentVersion},
     problem::Problem,
 };
-use aether_node_frame::terminal::{Common, Connected, Output, output, until_stopped};
+use aether_node_frame::{
+    terminal::{Common, Connected, Output, input, output, unchanged, until_stopped},
+    typed,
+};
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
 
@@ -157,16 +160,17 @@ async fn write(common: &Common, doc: &DocArgs, file: &Path) -> anyhow::Result<()
     let node = connect(common, doc)?;
     let source = file.to_owned();
     // Read on a blocking thread, so that Ctrl-C works however long the read takes.
-    let text = tokio::task::spawn_blocking(move || match source.as_os_str() == "-" {
-        true => io::read_to_string(io::stdin()),
-        false => std::fs::read_to_string(source),
-    });
+    let text =
+        tokio::task::spawn_blocking(move || input::read_file(&source).and_then(typed::content));
     let text = text.await?.with_context(|| {
         let from = file.display();
         format!("failed to read {from} as UTF-8 text (`iconv` converts other encodings)")
     })?;
+    let before = unchanged::look(node.client.document_text(&doc.space, &doc.name, None)).await;
+    let is_same = before.as_ref() == Some(&text) && !is_unlisted(&node, doc).await;
     let written = node.client.write_document(&doc.space, &doc.name, None, text).await;
     let written = node.explain(written)?;
+    unchanged::note_if(is_same, "the document already has this text");
     match common.output {
         Output::Json => output::json(&written)?,
         Output::Table => warn_if_full(doc, &written),

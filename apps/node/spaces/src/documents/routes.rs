@@ -35,14 +35,16 @@ use aether_node_api::{
     errors::error_chain,
     problem::Problem,
 };
-use aether_node_frame::server::{Input, Routes, Tag};
+use aether_node_frame::{
+    server::{Input, Routes, Tag},
+    typed,
+};
 use axum::{
     Json,
     extract::{Path, Query, State},
     http::{HeaderMap, StatusCode, header},
     response::IntoResponse,
 };
-use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::Deserialize;
 use utoipa_axum::routes;
 
@@ -469,9 +471,7 @@ fn hex(version: &[ChangeHash]) -> Vec<String> {
 
 fn parse_version(text: &str) -> Result<Vec<ChangeHash>, Problem> {
     let hash = |hash: &str| {
-        let bytes = HEXLOWER_PERMISSIVE.decode(hash.trim().as_bytes()).ok();
-        let bytes = bytes.and_then(|bytes| bytes.try_into().ok()).map(ChangeHash);
-        bytes.ok_or_else(|| {
+        typed::hash(hash).map(|hash| ChangeHash(*hash.as_bytes())).map_err(|_| {
             let detail = format!(
                 "invalid change hash {hash:?}: expected one or more comma-separated hashes of 64 \
                  hexadecimal digits"

@@ -1,7 +1,7 @@
 //! Arguments of `aether person` and `aether keeper`.
 
 use aether_mesh::Multiaddr;
-use aether_node_frame::terminal::Remote;
+use aether_node_frame::{terminal::Remote, typed};
 use clap::{Args, Subcommand};
 
 use crate::spaces::words::WordsArgs;
@@ -46,6 +46,7 @@ pub enum Person {
     /// Bring a person and their spaces back onto this node, by the recovery words; safe to repeat
     Recover {
         /// The address of a keeper or device, unless this node is connected to its mesh
+        #[arg(value_parser = typed::multiaddress)]
         address: Vec<Multiaddr>,
         #[command(flatten)]
         words: WordsArgs,

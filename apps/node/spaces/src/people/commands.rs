@@ -1,10 +1,13 @@
 //! `aether person` and `aether keeper`.
 
 use aether_node_api::people::{self as types, PersonNode, SpaceReport};
-use aether_node_frame::terminal::{
-    Common, Connected, Output, Remote,
-    output::{self, sanitize},
-    read_ticket,
+use aether_node_frame::{
+    terminal::{
+        Common, Connected, Output, Remote,
+        output::{self, sanitize},
+        read_ticket,
+    },
+    typed,
 };
 use anyhow::{bail, ensure};
 
@@ -90,7 +93,8 @@ fn find<'a, I: ToString>(
     given: &str,
     all: impl Iterator<Item = (&'a I, &'a String)> + Clone,
 ) -> anyhow::Result<&'a I> {
-    if let Some((id, _)) = all.clone().find(|(id, _)| id.to_string() == given) {
+    let wanted = typed::peer(given).map_or_else(|_| typed::hex_id(given), |peer| peer.to_string());
+    if let Some((id, _)) = all.clone().find(|(id, _)| id.to_string() == wanted) {
         return Ok(id);
     }
     match all.clone().filter(|(_, name)| *name == given).collect::<Vec<_>>()[..] {
@@ -150,6 +154,9 @@ async fn remove(
     let peer = find("device or keeper", name, person.nodes.iter().map(|of| (&of.peer, &of.name)))?;
     let reports =
         node.explain(node.client.remove_person_node(&words.read()?, peer, force).await)?;
+    if person.nodes.iter().any(|of| of.peer == *peer && of.is_removed) {
+        output::note("it was already removed from the person; its spaces were checked again");
+    }
     print_reports(common, "removed", &reports)?;
     for space in node.explain(node.client.spaces().await)?.spaces {
         let members = node.explain(node.client.space_members(&space.id).await)?.members;

@@ -11,7 +11,10 @@ use aether_node_api::{
     },
     problem::Problem,
 };
-use aether_node_frame::server::{Routes, Tag, parse_peer};
+use aether_node_frame::{
+    server::{Routes, Tag, params, parse_peer},
+    typed,
+};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -122,7 +125,7 @@ async fn keep(
 }
 
 async fn join_as(api: &Api, link: LinkRequest, kind: NodeKind) -> Result<Json<Person>, Problem> {
-    let person = api.people.join(&link.code, kind, &node_name(link.name)).await;
+    let person = api.people.join(&typed::ticket(&link.code), kind, &node_name(link.name)).await;
     Ok(Json(describe(api, person.map_err(people_problem)?).await))
 }
 
@@ -189,8 +192,7 @@ async fn forget(
     Path(space): Path<String>,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
-    let hash =
-        space.parse().map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error))?;
+    let hash = params::parse_id("space", &space)?;
     let words = words::required(&headers)?;
     api.people.forget_space(&words, SpaceId::from_hash(hash)).await.map_err(people_problem)?;
     Ok(StatusCode::NO_CONTENT)

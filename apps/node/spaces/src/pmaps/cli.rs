@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use aether_mesh::PeerId;
 use aether_node_api::pmaps::{Level, client::PmapCall};
-use aether_node_frame::terminal::{self, Remote, time};
+use aether_node_frame::{
+    terminal::{self, Remote, time},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 /// Arguments that select a partitioned map.
@@ -24,7 +27,7 @@ pub struct PmapCallArgs {
     /// How many owners of a key must respond
     #[arg(long, value_enum, default_value = "quorum")]
     level: Level,
-    /// Time limit for an operation; exits with 4 on timeout
+    /// Time limit for an operation, at most a day; exits with 4 on timeout
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
     #[arg(visible_alias = "timeout")]
     deadline: Duration,
@@ -44,10 +47,10 @@ pub enum Pmap {
         /// The map's name
         name: String,
         /// Number of partitions, 1 to 1,024; can't be changed later [default: 64]
-        #[arg(long)]
+        #[arg(long, value_parser = typed::number::<u16>)]
         partitions: Option<u16>,
         /// Number of owners per partition, 1 to 16; can't be changed later [default: 3]
-        #[arg(long)]
+        #[arg(long, value_parser = typed::number::<u8>)]
         replicas: Option<u8>,
         #[command(flatten)]
         remote: Remote,
@@ -130,6 +133,7 @@ pub enum Pmap {
         prefix: String,
         /// Maximum number of keys
         #[arg(long, default_value_t = 1000, value_name = "KEYS")]
+        #[arg(value_parser = typed::count::<usize>)]
         limit: usize,
     },
 }

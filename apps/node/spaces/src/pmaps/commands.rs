@@ -1,9 +1,12 @@
 //! `aether pmap`.
 
+use std::time::Duration;
+
+use aether_mesh::PeerId;
 use aether_node_api::pmaps::{self as types, NewPmap, PmapStatus};
 use aether_node_frame::terminal::{
     Common, Connected, Output, input::read_value, output, read_ticket, scan::ScanPrinter,
-    until_stopped,
+    unchanged, until_stopped,
 };
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
@@ -31,9 +34,7 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             print_id(common, &map)
         }
         Pmap::Join { ticket, remote } => {
-            let node = Connected::new(common, &remote)?;
-            let ticket = read_ticket(ticket)?;
-            print_id(common, &node.explain(node.client.join_pmap(&ticket).await)?)
+            print_id(common, &join(&Connected::new(common, &remote)?, &read_ticket(ticket)?).await?)
         }
         Pmap::List(remote) => {
             let node = Connected::new(common, &remote)?;
@@ -56,16 +57,13 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             members(common, &node.explain(node.client.pmap_members(&map).await)?)
         }
         Pmap::Serve(PmapArgs { map, remote }) => {
-            let node = Connected::new(common, &remote)?;
-            node.explain(node.client.serve_pmap(&map).await)
+            serve(&Connected::new(common, &remote)?, &map).await
         }
         Pmap::Retire { sheet: PmapArgs { map, remote }, deadline } => {
-            let node = Connected::new(common, &remote)?;
-            node.explain(node.client.retire_pmap(&map, deadline).await)
+            retire(&Connected::new(common, &remote)?, &map, deadline).await
         }
         Pmap::Expel { sheet: PmapArgs { map, remote }, peer } => {
-            let node = Connected::new(common, &remote)?;
-            node.explain(node.client.expel_pmap(&map, &peer).await)
+            expel(&Connected::new(common, &remote)?, &map, &peer).await
         }
         Pmap::Get { used: args, key, all } => get(common, &args, &key, all).await,
         Pmap::Put { used: args, key, value, text } => {
@@ -78,15 +76,52 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
         Pmap::Remove { used: args, keys } => {
             keys.iter().try_for_each(|key| check(key))?;
             let node = Connected::new(common, &args.sheet.remote)?;
+            let read = async |key: &str| {
+                node.client.pmap_value(&args.sheet.map, key, false, args.call()).await
+            };
+            let missing = unchanged::Missing::among(&keys, read).await;
             for (done, key) in keys.iter().enumerate() {
                 let removed = node.client.remove_pmap(&args.sheet.map, key, args.call());
                 node.explain(removed.await)
                     .with_context(|| format!("removed only {done} of {} keys", keys.len()))?;
             }
+            missing.note();
             Ok(())
         }
         Pmap::Scan { used: args, prefix, limit } => scan(common, &args, &prefix, limit).await,
     }
+}
+
+async fn join(node: &Connected, ticket: &str) -> anyhow::Result<types::Pmap> {
+    let before = unchanged::look(node.client.pmaps()).await;
+    let map = node.explain(node.client.join_pmap(ticket).await)?;
+    let had_it = before.is_some_and(|all| all.maps.iter().any(|known| known.id == map.id));
+    unchanged::note_if(had_it, "this node had already joined the map");
+    Ok(map)
+}
+
+async fn serve(node: &Connected, map: &str) -> anyhow::Result<()> {
+    let before = unchanged::look(node.client.pmap_status(map)).await;
+    node.explain(node.client.serve_pmap(map).await)?;
+    let served = before.is_some_and(|status| status.is_member && !status.is_leaving);
+    unchanged::note_if(served, "this node already serves the map");
+    Ok(())
+}
+
+async fn retire(node: &Connected, map: &str, deadline: Duration) -> anyhow::Result<()> {
+    let before = unchanged::look(node.client.pmap_status(map)).await;
+    node.explain(node.client.retire_pmap(map, deadline).await)?;
+    let was_outside = before.is_some_and(|status| !status.is_member);
+    unchanged::note_if(was_outside, "this node doesn't serve the map");
+    Ok(())
+}
+
+async fn expel(node: &Connected, map: &str, peer: &PeerId) -> anyhow::Result<()> {
+    let before = unchanged::look(node.client.pmap_members(map)).await;
+    node.explain(node.client.expel_pmap(map, peer).await)?;
+    let was_outside = before.is_some_and(|all| all.members.iter().all(|one| one.peer != *peer));
+    unchanged::note_if(was_outside, &format!("{peer} is not a member: see `aether pmap members`"));
+    Ok(())
 }
 
 /// Checks that a key can be used as a URL path segment.

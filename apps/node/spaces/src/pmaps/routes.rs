@@ -15,7 +15,10 @@ use aether_node_api::{
     problem::Problem,
     spaces::SpaceTicket,
 };
-use aether_node_frame::server::{Input, Routes, Tag, params};
+use aether_node_frame::{
+    server::{Input, Routes, Tag, params},
+    typed,
+};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -105,7 +108,7 @@ async fn join(
     State(api): State<Api>,
     Json(SpaceTicket { ticket }): Json<SpaceTicket>,
 ) -> Result<Json<Pmap>, Problem> {
-    let map = api.spaces.join_partitioned(&ticket).await.map_err(pmap_problem)?;
+    let map = api.spaces.join_partitioned(&typed::ticket(&ticket)).await.map_err(pmap_problem)?;
     Ok(Json(describe(&map)))
 }
 
@@ -200,7 +203,8 @@ async fn open_at<K>(
     level: Level,
     deadline: Option<f64>,
 ) -> Result<Map<K>, Problem> {
-    let map = api.spaces.partitioned(map).await.map_err(pmap_problem)?;
+    let map = crate::spaces::routes::respell(&api.spaces, map).await;
+    let map = api.spaces.partitioned(&map).await.map_err(pmap_problem)?;
     let map = map.reading(level.into()).writing(level.into());
     Ok(match deadline.map(params::deadline) {
         Some(deadline) => map.deadline(deadline),

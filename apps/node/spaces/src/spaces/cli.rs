@@ -10,7 +10,12 @@ use aether_mesh::PeerId;
 use aether_node_api::spaces::{SpaceGrant, SpaceMode, SpaceRole};
 use aether_node_frame::{
     encryption::{Decrypt, Encrypt},
-    terminal::{self, Remote, time},
+    terminal::{
+        self, Remote, hex_id, lifetime,
+        table::{BadLineFlags, FormFlags},
+        time,
+    },
+    typed,
 };
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -64,6 +69,7 @@ pub enum Space {
         space: String,
         /// How many other nodes must hold the writes
         #[arg(long, default_value = "1")]
+        #[arg(value_parser = typed::number::<NonZeroUsize>)]
         nodes: NonZeroUsize,
         /// Give up after this long; at most a day
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
@@ -95,7 +101,7 @@ pub enum Space {
         #[arg(value_enum)]
         role: SpaceRole,
         /// How long the link works; at most 366d
-        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
+        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = lifetime)]
         expires: Duration,
         #[command(flatten)]
         remote: Remote,
@@ -112,6 +118,7 @@ pub enum Space {
         /// The space's id or name
         space: String,
         /// The invite's id, as `invites` lists it
+        #[arg(value_parser = hex_id)]
         invite: String,
         #[command(flatten)]
         remote: Remote,
@@ -237,7 +244,7 @@ pub struct SpaceWatchArgs {
     /// The space's id or name
     pub space: String,
     /// Stop after this many changes
-    #[arg(long, value_name = "CHANGES")]
+    #[arg(long, value_name = "CHANGES", value_parser = typed::number::<u64>)]
     pub count: Option<u64>,
     /// Stop after this long; exits with 4 if --count was not reached
     #[arg(long, value_name = "TIME", value_parser = time)]
@@ -305,6 +312,7 @@ pub struct ScanArgs {
     pub prefix: String,
     /// Maximum number of keys
     #[arg(long, default_value_t = 1000, value_name = "KEYS")]
+    #[arg(value_parser = typed::count::<usize>)]
     pub limit: usize,
 }
 
@@ -313,10 +321,10 @@ pub struct MapWatchArgs {
     #[command(flatten)]
     pub place: MapArgs,
     /// Resume after the event at this position instead of starting now
-    #[arg(long, value_name = "POSITION")]
+    #[arg(long, value_name = "POSITION", value_parser = typed::number::<u64>)]
     pub after: Option<u64>,
     /// Stop after this many changes
-    #[arg(long, value_name = "CHANGES")]
+    #[arg(long, value_name = "CHANGES", value_parser = typed::number::<u64>)]
     pub count: Option<u64>,
     /// Stop after this long; exits with 4 if --count was not reached
     #[arg(long, value_name = "TIME", value_parser = time)]
@@ -345,12 +353,10 @@ pub(crate) struct Columns {
     /// The value column [default: value, or the whole row with --key-column]
     #[arg(long, value_name = "NAME")]
     pub(crate) value_column: Option<String>,
-    /// Decimal separator for ambiguous numbers, such as 1.234
-    #[arg(long, value_enum, value_name = "MARK")]
-    pub(crate) decimal: Option<Decimal>,
-    /// Encoding of a file that is neither UTF-8 nor UTF-16
-    #[arg(long, value_enum)]
-    pub(crate) encoding: Option<Encoding>,
+    #[command(flatten)]
+    pub(crate) form: FormFlags,
+    #[command(flatten)]
+    pub(crate) bad_lines: BadLineFlags,
 }
 
 impl Columns {
@@ -358,43 +364,10 @@ impl Columns {
         let mut options = aether_tables::Options::default();
         options.key_column.clone_from(&self.key_column);
         options.value_column.clone_from(&self.value_column);
-        options.decimal = self.decimal.map(Into::into);
+        options.hints = self.form.to_hints();
+        options.skips_bad_lines = self.bad_lines.skip_bad_lines || self.bad_lines.list_bad_lines;
         options.is_text = is_text;
         options
-    }
-}
-
-/// A decimal separator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Decimal {
-    /// `1.5`
-    Point,
-    /// `1,5`
-    Comma,
-}
-
-impl From<Decimal> for aether_tables::Decimal {
-    fn from(decimal: Decimal) -> Self {
-        match decimal {
-            Decimal::Point => Self::Point,
-            Decimal::Comma => Self::Comma,
-        }
-    }
-}
-
-/// A text encoding that can't be detected from the file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Encoding {
-    /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1.
-    #[value(name = "windows-1252", aliases = ["latin1", "latin-1", "iso-8859-1", "cp1252"])]
-    Windows1252,
-}
-
-impl From<Encoding> for aether_tables::Encoding {
-    fn from(encoding: Encoding) -> Self {
-        match encoding {
-            Encoding::Windows1252 => Self::Windows1252,
-        }
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
 use aether_mesh::PeerId;
 use aether_node_api::{client::ClientError, spaces as types};
 use aether_node_frame::terminal::{
-    Common, Connected, Output, Remote, output, read_ticket, until_stopped,
+    Common, Connected, Output, Remote, output, read_ticket, unchanged, until_stopped,
 };
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
@@ -79,13 +79,9 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         Space::Compact { space, dry_run, owner, remote } => {
             compact(common, &remote, &space, dry_run, owner.read()?).await
         }
-        Space::Close { space, remote } => {
-            let node = connect(remote)?;
-            node.explain(node.client.close_space(&space).await)
-        }
+        Space::Close { space, remote } => close(&connect(remote)?, &space).await,
         Space::Open { space, remote } => {
-            let node = connect(remote)?;
-            print_id(common, &node.explain(node.client.open_space(&space).await)?)
+            print_id(common, &reopen(&connect(remote)?, &space).await?)
         }
         Space::Delete { space, yes, remote } => delete(&connect(remote)?, &space, yes).await,
         Space::Ticket { space, remote } => ticket(common, &connect(remote)?, &space).await,
@@ -106,7 +102,12 @@ pub(crate) async fn check_name_is_free(node: &Connected, name: &str) -> anyhow::
 /// Joins a space and waits until entries stop arriving, since no peer can know that a space has
 /// no more. Says what has arrived.
 async fn join(node: &Connected, ticket: &str, timeout: Duration) -> anyhow::Result<types::Space> {
+    let before = unchanged::look(node.client.spaces()).await;
     let mut space = node.explain(node.client.join_space(ticket).await)?;
+    if before.is_some_and(|all| all.spaces.iter().any(|known| known.id == space.id)) {
+        // An invite may still give it another role.
+        output::note("this node already had the space");
+    }
     let mut is_arriving = false;
     let mut waited = Duration::ZERO;
     while waited < timeout {
@@ -154,6 +155,21 @@ pub(crate) async fn note_unread(node: &Connected, space: &str) {
 }
 
 /// Prints the id of a space that was just created, joined or opened.
+async fn close(node: &Connected, space: &str) -> anyhow::Result<()> {
+    let before = node.client.space(space, false).await;
+    node.explain(node.client.close_space(space).await)?;
+    let was_closed = matches!(before, Err(ClientError::Refused(problem)) if problem.status == 409);
+    unchanged::note_if(was_closed, "the space was already closed");
+    Ok(())
+}
+
+async fn reopen(node: &Connected, space: &str) -> anyhow::Result<types::Space> {
+    let before = unchanged::look(node.client.space(space, false)).await;
+    let opened = node.explain(node.client.open_space(space).await)?;
+    unchanged::note_if(before.is_some(), "the space was already open");
+    Ok(opened)
+}
+
 fn print_id(common: &Common, space: &types::Space) -> anyhow::Result<()> {
     match common.output {
         Output::Json => Ok(output::json(space)?),
@@ -279,6 +295,7 @@ async fn compact(
     let compacted = node.client.compact_space_as(space, dry_run, words.as_deref()).await;
     bar.finish_and_clear();
     let compacted = explain_owner(&node, space, words.is_some(), compacted).await?;
+    unchanged::note_if(!dry_run && compacted.entries == 0, "there is nothing to reclaim");
     if common.output == Output::Json {
         return Ok(output::json(&compacted)?);
     }

@@ -7,8 +7,8 @@ use aether_node_api::{
     spaces::{MapBatch, MapEvent, MapPage},
 };
 use aether_node_frame::terminal::{
-    Common, Connected, NoNode, Output, input::read_value, output, scan::ScanPrinter, until_stopped,
-    watch_for,
+    Common, Connected, NoNode, Output, input::read_value, output, scan::ScanPrinter, unchanged,
+    until_stopped, watch_for,
 };
 use anyhow::bail;
 use futures::StreamExt as _;
@@ -37,8 +37,12 @@ async fn run(common: &Common, command: Map) -> anyhow::Result<()> {
             write(common, &place, &batch).await
         }
         Map::Remove { place, keys } => {
+            let node = Connected::new(common, &place.remote)?;
             let batch = MapBatch { remove: keys, ..MapBatch::default() };
-            write(common, &place, &batch).await
+            let read =
+                async |key: &str| node.client.map_value(&place.space, &place.map, key, false).await;
+            let missing = unchanged::Missing::among(&batch.remove, read).await;
+            write(common, &place, &batch).await.inspect(|()| missing.note())
         }
         Map::Scan(args) => scan(common, &args).await,
         Map::Watch(watched) => watch(common, &watched).await,

@@ -32,7 +32,10 @@ use aether_node_api::{
         Spaces,
     },
 };
-use aether_node_frame::server::{Input, Routes, Tag, conditions, json::ExactJson};
+use aether_node_frame::{
+    server::{Input, Routes, Tag, conditions, json::ExactJson},
+    typed,
+};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -176,7 +179,7 @@ async fn join(
     State(api): State<Api>,
     Json(SpaceTicket { ticket }): Json<SpaceTicket>,
 ) -> Result<Json<Space>, Problem> {
-    let space = api.spaces.join(&ticket).await.map_err(open_problem)?;
+    let space = api.spaces.join(&typed::ticket(&ticket)).await.map_err(open_problem)?;
     Ok(Json(describe(&space).await?))
 }
 
@@ -409,7 +412,15 @@ pub(crate) async fn open(
     spaces: &aether_crdt::Spaces,
     space: &str,
 ) -> Result<aether_crdt::Space, Problem> {
-    spaces.get(space).await.map_err(open_problem)
+    spaces.get(&respell(spaces, space).await).await.map_err(open_problem)
+}
+
+/// Returns an id as it is printed, unless a space has the given text as its name.
+pub(crate) async fn respell(spaces: &aether_crdt::Spaces, id_or_name: &str) -> String {
+    match typed::respelled_id(id_or_name) {
+        Some(id) if spaces.find(id_or_name).await.is_err() => id,
+        _ => id_or_name.to_owned(),
+    }
 }
 
 /// Opens a space as the person who owns it, if the request has recovery words.

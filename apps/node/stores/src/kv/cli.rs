@@ -6,11 +6,13 @@ use aether_mesh::PeerId;
 use aether_node_api::kv::DEFAULT_STORE;
 use aether_node_frame::{
     settings::Flags,
-    terminal::{self, Remote, size, time},
+    terminal::{self, Remote, time},
+    typed,
 };
 use clap::{Args, Subcommand};
 
 use super::{maps::cli::KvMap, scan::ScanArgs};
+use crate::raft::params::check_quota;
 
 /// Arguments that select a store.
 #[derive(Debug, Args)]
@@ -32,7 +34,7 @@ pub struct NewStoreArgs {
     #[arg(short, long, conflicts_with = "name")]
     store: Option<String>,
     /// Number of voting members: 3 tolerate one failure, 5 tolerate two
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 3, value_parser = typed::number::<u8>)]
     pub members: u8,
     #[command(flatten)]
     pub remote: Remote,
@@ -133,7 +135,7 @@ pub enum Kv {
     /// Set a store's size limit, at which puts are rejected
     Quota {
         /// The size, such as 500MB or 16GiB; a new store's limit is 8 GiB
-        #[arg(value_name = "SIZE", value_parser = size)]
+        #[arg(value_name = "SIZE", value_parser = quota)]
         bytes: u64,
         #[command(flatten)]
         place: StoreArgs,
@@ -195,4 +197,8 @@ impl EtcdFlags {
 /// Parses the argument of `remove`, which the other kinds of map take for a key.
 fn member(text: &str) -> Result<PeerId, String> {
     terminal::peer(text).map_err(|why| format!("{why}; to delete a key, use `aether kv delete`"))
+}
+
+fn quota(text: &str) -> Result<u64, String> {
+    check_quota(typed::capacity(text)?).map_err(|problem| problem.detail)
 }

@@ -11,7 +11,7 @@ use aether_node_api::{
 use aether_node_frame::terminal::{
     Common, Connected, Output, Remote,
     output::{self, print_value},
-    read_stdin,
+    read_stdin, unchanged,
 };
 use indicatif::HumanBytes;
 use serde::Serialize;
@@ -67,7 +67,10 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
             node.explain(client.put_in_store(&place.store, &key, value_or_stdin(value)?).await)
         }
         Kv::Delete { key, place } => {
+            let read = async |key: &str| client.store_value(&place.store, key).await;
+            let missing = unchanged::Missing::among(std::slice::from_ref(&key), read).await;
             node.explain(client.delete_from_store(&place.store, &key).await)
+                .inspect(|()| missing.note())
         }
         Kv::Scan { keys, place } => {
             let page = async |after: Option<&str>| {
@@ -79,12 +82,17 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
             node.explain(client.remove_store_member(&place.store, peer).await)
         }
         Kv::MoveLeader { peer, place } => {
-            node.explain(client.move_leader(Cluster::store(&place.store), peer).await)
+            commands::move_leader(node, Cluster::store(&place.store), peer).await
         }
-        Kv::ConfirmTime(_) => node.explain(client.confirm_raft_time().await),
+        Kv::ConfirmTime(_) => commands::confirm_time(node).await,
         Kv::Leave { force, place } => node.explain(client.leave_store(&place.store, force).await),
         Kv::Quota { bytes, place } => {
-            node.explain(client.set_store_quota(&place.store, bytes).await)
+            let before = unchanged::look(client.store(&place.store)).await;
+            node.explain(client.set_store_quota(&place.store, bytes).await)?;
+            if let Some(old) = before {
+                commands::note_quota(old.size, old.quota, bytes);
+            }
+            Ok(())
         }
         Kv::Backup { file, place } => {
             backup::save::<StoreBackup>(common, node, &place.store, &file, BackupSource::Local)

@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use aether_node_api::kv::DEFAULT_STORE;
-use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
+use aether_node_frame::{
+    settings::{Key, Section, SettingsError, Sources, key, values},
+    typed,
+};
 use serde::{Deserialize, Serialize};
 
 /// Section `kv`.
@@ -30,8 +33,8 @@ impl Kv {
     pub fn listeners(&self) -> Result<Vec<(String, SocketAddr)>, String> {
         let listener = |text: &String| {
             let (store, address) = text.split_once('=').unwrap_or((DEFAULT_STORE, text));
-            let wrong = |_| format!("invalid address {text:?}: expected IP:PORT or STORE=IP:PORT");
-            Ok((store.to_owned(), values::resolve_localhost(address).parse().map_err(wrong)?))
+            let wrong = |why| format!("{why}; for another store, write STORE=IP:PORT");
+            Ok((store.to_owned(), typed::socket(address).map_err(wrong)?))
         };
         self.etcd.iter().map(listener).collect()
     }

@@ -28,7 +28,7 @@ use super::{Api, scan};
 use crate::raft::{
     Overview, checks,
     config::store_options,
-    params::{Forcing, Leaving, Replacing},
+    params::{Forcing, Leaving, Replacing, check_quota},
 };
 
 const TAG: Tag = Tag::of_resources("stores", "Linearizable key-value stores.");
@@ -236,7 +236,7 @@ async fn set_quota(
     Path(name): Path<String>,
     Json(KvQuota { bytes }): Json<KvQuota>,
 ) -> Result<StatusCode, Problem> {
-    api.stores.get(&name)?.set_quota(bytes).await?;
+    api.stores.get(&name)?.set_quota(check_quota(bytes)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -10,7 +10,10 @@ use aether_node_api::{
     problem::Problem,
     spaces::{MapEntry, MapPage},
 };
-use aether_node_frame::terminal::{Common, Connected, output::json_value, scan::ScanPrinter};
+use aether_node_frame::{
+    terminal::{Common, Connected, output::json_value, scan::ScanPrinter},
+    typed,
+};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -125,6 +128,7 @@ pub struct ScanArgs {
     pub(super) prefix: String,
     /// Maximum number of keys
     #[arg(long, default_value_t = 1000, value_name = "KEYS")]
+    #[arg(value_parser = typed::count::<usize>)]
     pub(super) limit: usize,
 }
 

@@ -8,11 +8,13 @@ use aether_mesh::PeerId;
 use aether_node_api::queues::{TaskState, WorkerSignal};
 use aether_node_frame::{
     settings::Flags,
-    terminal::{self, Remote, size, time},
+    terminal::{self, Remote, lifetime, size, time},
+    typed,
 };
 use clap::{Args, Subcommand, builder::Resettable, error::ErrorKind};
 
 use self::streams::StreamCommand;
+use crate::raft::params::check_quota;
 
 /// Arguments of `aether queue`.
 #[derive(Debug, Args)]
@@ -70,17 +72,19 @@ pub enum QueueCommand {
         #[arg(long, default_value = "ready")]
         state: TaskState,
         /// Maximum number of tasks to list
-        #[arg(long, default_value_t = 100)]
+        #[arg(long, default_value_t = 100, value_parser = typed::count::<u32>)]
         limit: u32,
     },
     /// Show a task
     Task {
         /// The task's number
+        #[arg(value_parser = typed::number::<u64>)]
         task: u64,
     },
     /// Cancel a task
     Cancel {
         /// The task's number
+        #[arg(value_parser = typed::number::<u64>)]
         task: u64,
     },
     /// Retry all dead tasks of a queue, or a single dead task
@@ -89,7 +93,7 @@ pub enum QueueCommand {
         #[arg(required_unless_present = "task", conflicts_with = "task")]
         queue: Option<String>,
         /// The task's number
-        #[arg(long)]
+        #[arg(long, value_parser = typed::number::<u64>)]
         task: Option<u64>,
     },
     /// Delete all of a queue's tasks in one state, or a single task
@@ -101,7 +105,7 @@ pub enum QueueCommand {
         #[arg(long, requires = "queue")]
         state: Option<TaskState>,
         /// The task's number
-        #[arg(long)]
+        #[arg(long, value_parser = typed::number::<u64>)]
         task: Option<u64>,
     },
     /// Change a queue's settings, and show them
@@ -110,7 +114,7 @@ pub enum QueueCommand {
     Pause {
         /// The queue
         queue: String,
-        /// Resume after this long
+        /// Resume after this long; 0 resumes at once
         #[arg(long = "for", value_name = "TIME", value_parser = time)]
         time: Option<Duration>,
     },
@@ -151,7 +155,7 @@ pub enum BrokerCommand {
     /// Create the broker that holds queues and streams, and print the ticket for other nodes
     Create {
         /// Number of voting members: 3 tolerate one failure, 5 tolerate two
-        #[arg(long, default_value_t = 3)]
+        #[arg(long, default_value_t = 3, value_parser = typed::number::<u8>)]
         members: u8,
         /// Create a broker even if the mesh already has one; the two share nothing
         #[arg(long)]
@@ -197,7 +201,7 @@ pub enum BrokerCommand {
     /// Set the broker's size limit, at which new messages and tasks are rejected
     Quota {
         /// The size, such as 500MB or 16GiB; a new broker's limit is 8 GiB
-        #[arg(value_name = "SIZE", value_parser = size)]
+        #[arg(value_name = "SIZE", value_parser = quota)]
         bytes: u64,
     },
     /// Save all streams, queues and schedules; an existing file is replaced only on success
@@ -217,7 +221,7 @@ pub enum BrokerCommand {
         /// The backup, on the node's machine
         file: PathBuf,
         /// Number of voting members: 3 tolerate one failure, 5 tolerate two
-        #[arg(long, default_value_t = 3)]
+        #[arg(long, default_value_t = 3, value_parser = typed::number::<u8>)]
         members: u8,
         /// Replace the node's existing broker; its other members must rejoin
         #[arg(long)]
@@ -253,9 +257,10 @@ pub struct TaskArgs {
     pub(crate) unique: Option<String>,
     /// Priority from -128 to 127; tasks with higher priority start first
     #[arg(long, allow_negative_numbers = true)]
+    #[arg(value_parser = typed::number::<i8>)]
     pub(crate) priority: Option<i8>,
     /// Delay the task's start by at least this long
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = lifetime)]
     pub(crate) delay: Option<Duration>,
 }
 
@@ -283,7 +288,7 @@ pub struct WorkArgs {
     #[arg(required = true)]
     pub(crate) queues: Vec<String>,
     /// Number of tasks to run concurrently
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
+    #[arg(long, default_value_t = 1, value_parser = typed::within::<u16>(1..=256))]
     pub(crate) concurrency: u16,
     /// How long running tasks may take to finish on shutdown; then they are stopped and requeued
     #[arg(long, value_name = "TIME", default_value = "25s", value_parser = time)]
@@ -299,8 +304,12 @@ pub struct WorkArgs {
     pub(crate) program: Vec<OsString>,
 }
 
+fn quota(text: &str) -> Result<u64, String> {
+    check_quota(size(text)?).map_err(|problem| problem.detail)
+}
+
 fn time_limit(text: &str) -> Result<Duration, String> {
-    match time(text).map_err(|error| error.to_string())? {
+    match time(text)? {
         Duration::ZERO => {
             Err("a timeout of 0 would fail every task; omit the flag for no limit".into())
         }
@@ -311,15 +320,14 @@ fn time_limit(text: &str) -> Result<Duration, String> {
 /// A limit, or `none`.
 pub(crate) type Limit<T> = Option<T>;
 
-pub(super) fn limit<T: std::str::FromStr>(text: &str) -> Result<Limit<T>, &'static str> {
-    (text != "none").then(|| text.parse().or(Err("expected a number or `none`"))).transpose()
+pub(super) fn limit<T: typed::Whole>(text: &str) -> Result<Limit<T>, String> {
+    typed::or_none(typed::number)(text)
 }
 
-fn rate(text: &str) -> Result<Limit<f64>, &'static str> {
-    // Reject NaN: JSON can't represent it, so the node would read it as no limit.
-    match limit::<f64>(text)? {
-        Some(rate) if rate.is_nan() => Err("expected a number or `none`"),
-        rate => Ok(rate),
+fn rate(text: &str) -> Result<Limit<f64>, String> {
+    match text.parse() {
+        Ok(f64::INFINITY) => Ok(None),
+        _ => typed::or_none(typed::decimal)(text),
     }
 }
 
@@ -332,7 +340,7 @@ pub struct QueueArgs {
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) lease: Option<Duration>,
     /// Maximum number of attempts before a task is marked dead
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = typed::number::<u32>)]
     pub(crate) max_attempts: Option<u32>,
     /// Retry delay after the first failure; doubles with each further failure
     #[arg(long, value_name = "TIME", value_parser = time)]
@@ -341,7 +349,7 @@ pub struct QueueArgs {
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) max_backoff: Option<Duration>,
     /// How long a finished task is retained, with its id and result
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = lifetime)]
     pub(crate) retention: Option<Duration>,
     /// Maximum unfinished tasks before pushes are rejected, or none; 0 drains the queue
     #[arg(long, value_name = "TASKS", value_parser = limit::<u64>)]

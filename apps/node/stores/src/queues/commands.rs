@@ -17,7 +17,7 @@ use aether_node_api::{
 use aether_node_frame::terminal::{
     Common, Connected, Output, TimedOut,
     output::{self, print_value},
-    read_stdin,
+    read_stdin, unchanged,
 };
 use aether_queue::MAX_PAYLOAD;
 use anyhow::bail;
@@ -50,7 +50,7 @@ pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> 
         QueueCommand::Task { task } => {
             show::task(common, &node.explain(client.task(task, Duration::ZERO).await)?)
         }
-        QueueCommand::Cancel { task } => node.explain(client.cancel_task(task).await),
+        QueueCommand::Cancel { task } => cancel(node, task).await,
         QueueCommand::Redrive { queue: Some(queue), .. } => {
             count(common, node.explain(client.redrive_queue(&queue).await)?, "redriven")
         }
@@ -77,7 +77,11 @@ pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> 
             read(node, Client::workers).await?.print(common, |workers| show::workers(workers))
         }
         QueueCommand::Signal { worker, signal } => {
-            node.explain(client.signal_worker(&worker, signal).await)
+            let before = unchanged::look(client.workers()).await.unwrap_or_default();
+            node.explain(client.signal_worker(&worker, signal).await)?;
+            let had_it = before.iter().any(|known| known.name == worker && known.signal == signal);
+            unchanged::note_if(had_it, "the worker already has this signal");
+            Ok(())
         }
         QueueCommand::Schedule(args) => schedule::run(common, node, args).await,
         QueueCommand::Schedules => read(node, Client::schedules)
@@ -115,6 +119,7 @@ fn new_task(args: TaskArgs) -> anyhow::Result<NewTask> {
 }
 
 fn count(common: &Common, count: TaskCount, done: &str) -> anyhow::Result<()> {
+    unchanged::note_if(count.tasks == 0, "the queue has no such tasks");
     match common.output {
         Output::Json => Ok(output::json(&count)?),
         Output::Table => Ok(output::line(&format!("{} {done}", count.tasks))?),
@@ -123,8 +128,23 @@ fn count(common: &Common, count: TaskCount, done: &str) -> anyhow::Result<()> {
 
 /// Pauses a queue. Fails if it doesn't exist, so that a misspelt name is noticed.
 async fn pause(node: &Connected, queue: &str, time: Option<Duration>) -> anyhow::Result<()> {
-    node.explain(node.client.queue(queue).await)?;
-    node.explain(node.client.pause_queue(queue, time).await)
+    let stall = node.explain(node.client.queue(queue).await)?.stall;
+    node.explain(node.client.pause_queue(queue, time).await)?;
+    let was_paused = stall == Some(aether_queue::tasks::Stall::Paused.to_string());
+    if time == Some(Duration::ZERO) {
+        unchanged::note_if(!was_paused, "the queue was not paused");
+    } else if was_paused {
+        output::note("the queue was already paused; this pause replaces that one");
+    }
+    Ok(())
+}
+
+async fn cancel(node: &Connected, task: u64) -> anyhow::Result<()> {
+    let before = unchanged::look(node.client.task(task, Duration::ZERO)).await;
+    node.explain(node.client.cancel_task(task).await)?;
+    let was_cancelled = before.is_some_and(|task| task.state == TaskState::Cancelled);
+    unchanged::note_if(was_cancelled, &format!("task {task} was already cancelled"));
+    Ok(())
 }
 
 async fn push(

@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct Queue {
     /// The address of the Faktory listener.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub faktory: Option<SocketAddr>,
     /// The password for Faktory clients. It is redacted when displayed.
     #[serde(serialize_with = "values::hidden")]
     pub faktory_password: Option<String>,
     /// The address of the beanstalkd listener.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub beanstalkd: Option<SocketAddr>,
     /// Whether other machines may use these listeners without a password.
     #[serde(deserialize_with = "values::word")]

@@ -6,11 +6,13 @@ use aether_mesh::PeerId;
 use aether_node_api::{
     client::ClientError,
     replication::{
-        Replica, ReplicaState, Replication, ReplicationState,
+        ConcernKind, Replica, ReplicaState, Replication, ReplicationState,
         kind::{Cluster, Kind, Selector},
     },
 };
-use aether_node_frame::terminal::{Common, Connected, Output, TimedOut, output, read_ticket};
+use aether_node_frame::terminal::{
+    Common, Connected, Output, TimedOut, output, read_ticket, unchanged,
+};
 use anyhow::{Context as _, bail};
 use indicatif::HumanBytes;
 use serde::{Deserialize, Serialize};
@@ -233,14 +235,54 @@ pub(crate) async fn join(
     struct Joined {
         name: String,
     }
+    let before = unchanged::look(node.client.replication()).await.unwrap_or_default();
     let Joined { name } =
         node.explain(node.client.join_cluster(kind, &read_ticket(ticket)?).await)?;
     let cluster = Cluster { kind, name: &name };
+    if before.iter().any(|known| known.kind == kind.id && known.name == name && known.has_joined) {
+        output::note(&format!("this node was already in a {kind} of this name"));
+    }
     wait_until_joined(node, cluster, timeout).await?;
     if let Some(peer) = replaced {
         replace(node, cluster, peer, timeout).await?;
     }
     Ok(name)
+}
+
+pub(crate) async fn move_leader(
+    node: &Connected,
+    cluster: Cluster<'_>,
+    peer: PeerId,
+) -> anyhow::Result<()> {
+    let before = unchanged::look(health(node, cluster)).await;
+    node.explain(node.client.move_leader(cluster, peer).await)?;
+    let mut members = before.iter().flat_map(|health| &health.members);
+    unchanged::note_if(
+        members.any(|member| member.peer == peer && member.is_leader),
+        "that member already leads",
+    );
+    Ok(())
+}
+
+pub(crate) async fn confirm_time(node: &Connected) -> anyhow::Result<()> {
+    let before = unchanged::look(node.client.replica_health()).await;
+    node.explain(node.client.confirm_raft_time().await)?;
+    let mut concerns = before.iter().flatten().flat_map(|health| &health.concerns);
+    let is_steady = before.is_some() && concerns.all(|one| one.kind != ConcernKind::TimeJump);
+    unchanged::note_if(is_steady, "no jump of the clock was waiting");
+    Ok(())
+}
+
+/// Says so if a new quota is the old one, or leaves no room.
+pub(crate) fn note_quota(size: u64, old: u64, new: u64) {
+    let quota = HumanBytes(new);
+    unchanged::note_if(old == new, &format!("the quota was already {quota}"));
+    if new <= size.max(1024) {
+        output::note(&format!(
+            "warning: a quota of {quota} leaves no room, so writes will be rejected; {} are in use",
+            HumanBytes(size)
+        ));
+    }
 }
 
 /// Prints the status of a single group: its state, the lines of `details`, and its members.

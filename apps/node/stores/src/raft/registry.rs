@@ -17,7 +17,10 @@ use aether_node_api::{
         kind::{Cluster, Kind, Selector},
     },
 };
-use aether_node_frame::replication::{Replicated, Subject, namesakes};
+use aether_node_frame::{
+    replication::{Replicated, Subject, namesakes},
+    typed,
+};
 use axum::http::StatusCode;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::Mutex;
@@ -274,7 +277,7 @@ impl<A: RaftApp> Registry<A> {
     /// Parses a ticket, and returns it with its group's name. For a ticket of another kind, the
     /// error names the command to use instead.
     fn parse_ticket(&self, text: &str) -> Result<(Ticket, String), Problem> {
-        let ticket: Ticket = text.parse()?;
+        let ticket: Ticket = typed::ticket(text).parse()?;
         if let Ok(name) = Self::NAMESPACE.name_in(&ticket).map(str::to_owned) {
             return Ok((ticket, name));
         }

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use aether_node_frame::{
     settings::Flags,
-    terminal::{Remote, time},
+    terminal::{Remote, whole_lifetime},
 };
 use clap::{Args, Subcommand};
 
@@ -71,13 +71,20 @@ pub enum AppCommand {
         #[arg(long)]
         read_only: bool,
         /// How long the link is valid, e.g. 7d [default: until it is revoked]
-        #[arg(long, value_name = "TIME", value_parser = time)]
+        #[arg(long, value_name = "TIME", value_parser = validity)]
         valid: Option<Duration>,
     },
     /// Revoke a guest's link
     Uninvite(GuestArgs),
     /// Stop serving an app; its spaces stay
     Remove(AppArgs),
+}
+
+fn validity(text: &str) -> Result<Duration, String> {
+    match whole_lifetime(text)? {
+        Duration::ZERO => Err("the link would never work; omit the flag for no limit".to_owned()),
+        time => Ok(time),
+    }
 }
 
 #[derive(Debug, Args)]

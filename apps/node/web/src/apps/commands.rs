@@ -7,7 +7,7 @@ use aether_node_api::{
     client::{Client, ClientError},
 };
 use aether_node_frame::terminal::{
-    Common, Connected, Output, input::read_ticket, output, until_stopped,
+    Common, Connected, Output, input::read_ticket, output, unchanged, until_stopped,
 };
 use anyhow::{Context as _, ensure};
 use serde_json::json;
@@ -44,6 +44,15 @@ pub(crate) async fn app(common: &Common, command: AppCommand) -> anyhow::Result<
 }
 
 async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Result<()> {
+    let before = match &command {
+        AppCommand::Unfollow(of)
+        | AppCommand::Deny(GrantArgs { of, .. })
+        | AppCommand::Grant { args: GrantArgs { of, .. }, .. } => {
+            unchanged::look(client.app(&of.app)).await.into_iter().collect()
+        }
+        AppCommand::Open { .. } => unchanged::look(client.apps()).await.unwrap_or_default(),
+        _ => Vec::new(),
+    };
     let app = match command {
         AppCommand::Run { args, proxy: None } => return develop(format, client, &args).await,
         AppCommand::Run { args, proxy: Some(url) } => {
@@ -92,6 +101,7 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
             return say(format, "removed", &app);
         }
     };
+    unchanged::note_if(before.contains(&app), "the app was already set up so");
     show(format, &app)
 }
 

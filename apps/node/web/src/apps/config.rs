@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 use aether_mesh::{Multiaddr, PeerId};
-use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
+use aether_node_frame::{
+    settings::{Key, Section, SettingsError, Sources, key, values},
+    typed,
+};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +50,7 @@ impl AppsSettings {
     /// Returns the edge that passes visitors on to this node, and its address if that was given.
     pub(super) fn edge(&self) -> Result<Option<(PeerId, Option<Multiaddr>)>, String> {
         let parse = |text: &String| {
-            let peer = text.rsplit('/').next().and_then(|peer| peer.parse().ok());
+            let peer = text.rsplit('/').next().and_then(|peer| typed::peer(peer).ok());
             let address = text.contains('/').then(|| text.parse()).transpose().ok();
             peer.zip(address).ok_or_else(|| {
                 format!("invalid edge {text:?}: expected a peer id, or an address that ends in one")
@@ -57,11 +60,7 @@ impl AppsSettings {
     }
 
     pub(super) fn edge_address(&self) -> Result<Option<SocketAddr>, String> {
-        let parse = |text: &String| {
-            let address = values::resolve_localhost(text).parse();
-            address.map_err(|_| format!("invalid address {text:?}: expected IP:PORT"))
-        };
-        self.edge_listen.as_ref().map(parse).transpose()
+        self.edge_listen.as_deref().map(typed::socket).transpose()
     }
 
     /// Returns the nodes to which this one passes visitors on.
@@ -69,7 +68,8 @@ impl AppsSettings {
         let mut all = BTreeMap::<PeerId, Pattern>::new();
         for entry in &self.edge_for {
             let parts = entry.split_once('=');
-            let parsed = parts.and_then(|(peer, url)| peer.parse().ok().zip(Pattern::parse(url)));
+            let parsed =
+                parts.and_then(|(peer, url)| typed::peer(peer).ok().zip(Pattern::parse(url)));
             let (peer, pattern) = parsed.ok_or_else(|| {
                 format!("invalid entry {entry:?}: expected PEER=https://*.HOST, without a path")
             })?;
@@ -85,7 +85,7 @@ impl AppsSettings {
     }
 
     pub(super) fn addresses(&self) -> Result<BTreeMap<String, SocketAddr>, String> {
-        by_app(&self.listen, "IP:PORT", |text| values::resolve_localhost(text).parse().ok())
+        by_app(&self.listen, "IP:PORT", |text| typed::socket(text).ok())
     }
 
     pub(super) fn origins(&self) -> Result<BTreeMap<String, String>, String> {

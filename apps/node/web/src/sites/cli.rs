@@ -8,6 +8,7 @@ use std::{num::NonZeroUsize, path::PathBuf, time::Duration};
 use aether_node_frame::{
     settings::Flags,
     terminal::{Remote, time},
+    typed,
 };
 use clap::{Args, Subcommand};
 
@@ -233,6 +234,7 @@ pub struct PublishArgs {
     pub(crate) hidden: bool,
     /// Change nothing unless this many edges hold the files [default: 2, or 1 for a single edge]
     #[arg(long, value_name = "COUNT")]
+    #[arg(value_parser = typed::number::<NonZeroUsize>)]
     pub(crate) copies: Option<NonZeroUsize>,
 }
 

@@ -7,6 +7,7 @@ mod partners;
 mod publish;
 mod purge;
 mod rule;
+mod setup;
 mod status;
 mod support;
 mod warm;
@@ -14,7 +15,10 @@ mod warm;
 use std::path::Path;
 
 use aether_node_api::sites::{SiteMaintenance, SiteReceipt, SiteSource};
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_frame::{
+    terminal::{Common, Connected, Output, output},
+    typed,
+};
 use anyhow::Context as _;
 
 use super::cli::{SiteArgs, SiteCommand};
@@ -24,6 +28,15 @@ const MAINTENANCE_PAGE: &str = "<!doctype html><meta name=viewport content='widt
     text-align: center'><h1>Back soon</h1><p>This site is down for maintenance.";
 
 pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result<()> {
+    let before = setup::Before::look(common, &command).await;
+    Box::pin(run(common, command)).await?;
+    if let Some(before) = before {
+        before.note_if_unchanged().await;
+    }
+    Ok(())
+}
+
+async fn run(common: &Common, command: SiteCommand) -> anyhow::Result<()> {
     match command {
         SiteCommand::Status(place) => status::show(common, &place).await,
         SiteCommand::Explain { asked, place } => explain::run(common, &place, asked).await,
@@ -58,7 +71,7 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
 
 fn read_page(file: &Path) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
-    String::from_utf8(bytes).with_context(|| format!("{} is not valid UTF-8", file.display()))
+    typed::content(bytes).with_context(|| format!("{} is not valid UTF-8", file.display()))
 }
 
 /// Prints how many edges applied a change.

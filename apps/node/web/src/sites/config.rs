@@ -16,7 +16,7 @@ use self::edge::EdgeSettings;
 #[serde(default, deny_unknown_fields)]
 pub struct Cdn {
     /// The address on which to serve a site, if any.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub listen: Option<SocketAddr>,
     /// The site: a ticket printed by another edge, or the name of one of this node's sites.
     pub site: Option<String>,
@@ -52,7 +52,7 @@ pub struct Cdn {
     /// roots.
     pub acme_ca: Option<PathBuf>,
     /// The address on which plain HTTP is redirected to HTTPS.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub redirect: Option<SocketAddr>,
     /// The `max-age` of the `Strict-Transport-Security` header.
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]

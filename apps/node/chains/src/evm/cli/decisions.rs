@@ -1,13 +1,24 @@
 //! The flags that name decisions.
 
 use aether_evm::{Decision, Right};
+use aether_node_frame::typed;
 use clap::Args;
 
 use crate::groups::cli::GroupCallArgs;
 
 /// Returns the parser of a flag's value. A decision's text is its flag and that value.
 fn flag(name: &'static str) -> impl Fn(&str) -> Result<Decision, String> + Clone {
-    move |value| format!("{name}={value}").parse()
+    move |text| {
+        let number = match name {
+            "contract-size" => typed::size(text),
+            "gas-limit" | "transaction-gas" | "rules" => typed::number(text),
+            "senders" | "deployers" => {
+                return typed::lowercase(&format!("{name}={}", typed::trim(text)));
+            }
+            _ => return format!("{name}={}", typed::trim(text)).parse(),
+        };
+        format!("{name}={}", number?).parse()
+    }
 }
 
 /// The flags that founding a chain and voting share.

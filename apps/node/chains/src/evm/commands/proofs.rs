@@ -5,7 +5,10 @@ use std::{fs, path::Path};
 use aether_evm::{proofs::Fact, text::format_amount};
 use aether_mesh::access::Wall;
 use aether_node_api::evm::ChainProof;
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_frame::{
+    terminal::{Common, Connected, Output, output},
+    typed,
+};
 use anyhow::{Context as _, bail};
 use data_encoding::BASE64;
 use serde_json::json;
@@ -42,8 +45,8 @@ pub(super) async fn verify(common: &Common, path: &Path, trust: TrustArgs) -> an
     let chain = aether_evm::ChainConfig::decode(&genesis.application).context("wrong ticket")?;
     let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     let not_ours = || format!("{} is not a whole proof from `aether evm prove`", path.display());
-    let ChainProof { row, inclusion, .. } =
-        serde_json::from_slice(&bytes).with_context(not_ours)?;
+    let text = typed::decode(&bytes).with_context(not_ours)?;
+    let ChainProof { row, inclusion, .. } = serde_json::from_str(&text).with_context(not_ours)?;
     let inclusion = inclusion.map(serde_json::from_value).transpose().with_context(not_ours)?;
     let row = ProofFile::decode(&BASE64.decode(row.as_bytes()).with_context(not_ours)?)?;
     let header = trusted.check(common, &row).await?;

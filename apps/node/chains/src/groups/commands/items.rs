@@ -38,7 +38,11 @@ pub(super) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             for name in &names {
                 let (node, group) = connect(common, &args, name)?;
                 let change = node.client.remove_group(group, name, args.call(false)).await;
-                print_change(common, &node.explain(change)?)?;
+                let change = node.explain(change)?;
+                print_change(common, &change)?;
+                if change.before.is_none() {
+                    output::note(&format!("nothing changed for {name:?}: it had no value"));
+                }
             }
             Ok(())
         }

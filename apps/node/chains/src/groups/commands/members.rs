@@ -5,7 +5,7 @@ use aether_node_api::{
     groups::{GroupMember, GroupMembers, GroupMotion, GroupSupport},
     replication::ReplicaHealth,
 };
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_frame::terminal::{Common, Connected, Output, output, unchanged};
 use comfy_table::{Cell, Color};
 
 use crate::groups::cli::GroupCallArgs;
@@ -22,6 +22,13 @@ pub(super) async fn vote(
     let after = node.explain(node.client.vote_group(group, motion, args.call(false)).await)?;
     show(common, &after, None)?;
     let me = before.members.iter().find(|member| member.is_self).map(|member| member.peer);
+    let has_voted = |open: &GroupSupport| {
+        open.motion == *motion && me.is_some_and(|me| open.voters.contains(&me))
+    };
+    unchanged::note_if(
+        before.motions.iter().any(has_voted) && after.motions == before.motions,
+        "this node had already cast this vote",
+    );
     for other in before.motions.iter().filter(|other| other.motion != *motion) {
         output::note(&rival_warning(group, other, me));
     }

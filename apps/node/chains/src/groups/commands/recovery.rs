@@ -1,8 +1,11 @@
 //! `recover`, `resync`, `admit` and `confirm-time`, of groups, ledgers and chains.
 
 use aether_mesh::PeerId;
-use aether_node_api::groups::recovery::{GroupCopy, GroupRecovery, NewGroupRecovery};
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_api::{
+    groups::recovery::{GroupCopy, GroupRecovery, NewGroupRecovery},
+    replication::{ConcernKind, ReplicaCondition},
+};
+use aether_node_frame::terminal::{Common, Connected, Output, output, unchanged};
 use serde::Serialize;
 
 use crate::groups::cli::{GroupArgs, Recovery};
@@ -29,7 +32,15 @@ pub(super) async fn run(common: &Common, command: Recovery) -> anyhow::Result<()
         }
         Recovery::Admit(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
+            let before = unchanged::look(node.client.group_health(&group)).await;
             let group = node.explain(node.client.admit_to_group(&group).await)?;
+            if before.is_some_and(|health| health.condition == ReplicaCondition::Working) {
+                return report_unchanged(
+                    common,
+                    &group,
+                    "this node was not waiting to be admitted",
+                );
+            }
             let note = "this node no longer waits to be admitted; if it has lost its votes and \
                         the other validators are no quorum, the group must still be recovered: \
                         see `aether doctor`";
@@ -37,7 +48,12 @@ pub(super) async fn run(common: &Common, command: Recovery) -> anyhow::Result<()
         }
         Recovery::ConfirmTime(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
+            let before = unchanged::look(node.client.group_health(&group)).await;
             let group = node.explain(node.client.confirm_group_time(&group).await)?;
+            let concerns = before.map(|health| health.concerns);
+            if concerns.is_some_and(|all| all.iter().all(|one| one.kind != ConcernKind::TimeJump)) {
+                return report_unchanged(common, &group, "no jump of the clock was waiting");
+            }
             report(common, &group, "this node's blocks now follow its clock")
         }
     }
@@ -47,6 +63,14 @@ fn report(common: &Common, answer: &impl Serialize, note: &str) -> anyhow::Resul
     match common.output {
         Output::Json => output::json(answer)?,
         Output::Table => output::note(note),
+    }
+    Ok(())
+}
+
+fn report_unchanged(common: &Common, answer: &impl Serialize, why: &str) -> anyhow::Result<()> {
+    unchanged::note_if(true, why);
+    if common.output == Output::Json {
+        output::json(answer)?;
     }
     Ok(())
 }

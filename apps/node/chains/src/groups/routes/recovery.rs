@@ -8,6 +8,7 @@ use aether_node_api::{
     },
     problem::Problem,
 };
+use aether_node_frame::typed;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -64,6 +65,7 @@ pub(super) async fn accept(
     Query(ForceQuery { force }): Query<ForceQuery>,
     Json(GroupTicket { ticket, follow }): Json<GroupTicket>,
 ) -> Result<Json<Group>, Problem> {
+    let ticket = typed::ticket(&ticket);
     let entry = api.groups.accept(&ticket, follow, force).await.map_err(group_problem)?;
     Ok(Json(describe(&entry).await))
 }

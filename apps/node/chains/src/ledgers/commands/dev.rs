@@ -89,6 +89,16 @@ impl Chain {
         let accounts = keys.iter().map(|(_, key)| (address(key), self.coins)).collect();
         let genesis = genesis(node, accounts)?;
         let id = genesis.id()?;
+        if let Ok(kept) = groups.get(NAME).await
+            && kept.genesis() != Some(&genesis)
+        {
+            let flags = kept.genesis().and_then(flags_of);
+            anyhow::bail!(
+                "the ledger in {} was started with {}: repeat that, or choose another folder",
+                self.folder.path.display(),
+                flags.as_deref().unwrap_or("another command")
+            );
+        }
         let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
         // Joining succeeds even if the ledger fails to open, so check for that with `member()`.
         // There is no other member to admit this one.
@@ -176,6 +186,12 @@ fn genesis(node: &Node, accounts: Vec<(Address, u64)>) -> anyhow::Result<Genesis
         validators: Validators::new([me])?,
         application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
     })
+}
+
+/// Returns the flags that give a development ledger this genesis.
+fn flags_of(genesis: &Genesis) -> Option<String> {
+    let accounts = GenesisConfig::decode(&genesis.application).ok()?.accounts;
+    Some(format!("--accounts {} --coins {}", accounts.len(), accounts.first()?.1))
 }
 
 fn hex(key: &SecretKey) -> String {

@@ -11,7 +11,10 @@ use aether_node_api::{
     ledgers::{LedgerChange, LedgerPayment},
     problem::Problem,
 };
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_frame::{
+    terminal::{Common, Connected, Output, output},
+    typed,
+};
 use aether_tables::csv_writer::{CsvWriter, escape};
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, CellAlignment};
@@ -286,7 +289,7 @@ impl Row {
 /// Parses a month such as 2026-12 into a range of Unix times in milliseconds.
 pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
     let wrong = || "expected a month such as 2026-12".to_owned();
-    let (year, month) = text.split_once('-').ok_or_else(wrong)?;
+    let (year, month) = typed::trim(text).split_once('-').ok_or_else(wrong)?;
     let year: u64 = year.parse().map_err(|_| wrong())?;
     let month: u64 = month.parse().map_err(|_| wrong())?;
     let start = |year: u64, month: u64| {

@@ -1,11 +1,13 @@
 //! `aether ledger keys`.
 
-use std::{fs, io, path::Path};
+use std::path::Path;
 
 use aether_core::SecretKey;
-use aether_node_frame::terminal::{Common, Output, output};
+use aether_node_frame::{
+    terminal::{Common, Output, input::read_secret_file, output},
+    typed,
+};
 use anyhow::Context as _;
-use data_encoding::HEXLOWER_PERMISSIVE;
 use serde_json::json;
 
 use super::signing;
@@ -26,15 +28,8 @@ pub(super) async fn run(common: &Common, wallet: &Wallet, command: &Keys) -> any
 }
 
 fn read_secret(file: &Path) -> anyhow::Result<SecretKey> {
-    let text = match file == Path::new("-") {
-        true => io::read_to_string(io::stdin()),
-        false => fs::read_to_string(file),
-    };
-    let text = text.with_context(|| format!("can't read {}", file.display()))?;
-    let digits = text.trim_start_matches('\u{feff}').trim().trim_start_matches("0x");
-    let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
-    let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
-    Ok(SecretKey::from_bytes(bytes.context("invalid secret key: expected 64 hex digits")?))
+    let key = typed::hash(&read_secret_file(file)?).map_err(anyhow::Error::msg);
+    Ok(SecretKey::from_bytes(*key.context("invalid secret key")?.as_bytes()))
 }
 
 fn list(common: &Common, wallet: &Wallet) -> anyhow::Result<()> {

@@ -7,7 +7,7 @@ use aether_node_api::{
     groups::client::GroupCall,
     ledgers::lists::{LedgerEscrow, LedgerName, LedgerToken},
 };
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, unchanged};
 use anyhow::bail;
 use serde::Serialize;
 
@@ -26,7 +26,11 @@ pub(super) async fn resolve(
         || matches!(who, "main" | "" | "." | "..")
         || wallet.has(who).unwrap_or(false);
     if is_local {
-        return wallet.address(who);
+        let address = wallet.address(who)?;
+        if wallet.has(who).unwrap_or(false) {
+            warn_of_namesake(common, target, who, address).await;
+        }
+        return Ok(address);
     }
     let node = Connected::new(common, &target.remote)?;
     node.explain(node.client.ledger(&target.group).await)?;
@@ -41,6 +45,19 @@ pub(super) async fn resolve(
             output::note(&format!("{} is registered as {account}", output::sanitize(&name)));
             Ok(account)
         }
+    }
+}
+
+/// Warns if a key's name is also registered for another account. The key wins, or else anybody
+/// could redirect or block payments by registering its name.
+async fn warn_of_namesake(common: &Common, target: &GroupArgs, name: &str, own: Address) {
+    let Ok(node) = Connected::new(common, &target.remote) else { return };
+    let local = GroupCall { local: true, ..GroupCall::default() };
+    let registered = unchanged::look(node.client.ledger_name(&target.group, name, local)).await;
+    if let Some(LedgerName { account, .. }) = registered.filter(|found| found.account != own) {
+        output::note(&format!(
+            "warning: using your key {name}; on the ledger, that name stands for {account}"
+        ));
     }
 }
 

@@ -5,7 +5,10 @@ use std::path::Path;
 use aether_core::Hash;
 use aether_ledger::{Account, Address, Receipt, TransactionId};
 use aether_mesh::access::Wall;
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_frame::{
+    terminal::{Common, Connected, Output, output},
+    typed,
+};
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
@@ -25,7 +28,7 @@ pub(super) async fn prove(
     let node = Connected::new(common, &args.target.remote)?;
     let ledger = &args.target.group;
     let call = args.call(false);
-    let proof = match what.parse().map(TransactionId) {
+    let proof = match typed::hash(what).map(TransactionId) {
         Ok(id) => node.client.transaction_proof(ledger, &id, call).await,
         Err(_) => {
             let address = resolve(common, &args.target, what, call).await?;

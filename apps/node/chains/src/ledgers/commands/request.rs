@@ -24,7 +24,7 @@ use aether_node_api::{
     ledgers::{LedgerStanding, LedgerTransaction},
     problem::Problem,
 };
-use aether_node_frame::terminal::{Connected, NoNode, TimedOut};
+use aether_node_frame::terminal::{Connected, NoNode, TimedOut, unchanged};
 use anyhow::{Context as _, anyhow, bail};
 
 use crate::groups::cli::GroupCallArgs;
@@ -85,7 +85,14 @@ pub(super) async fn transact(
         transaction.signatures.clear();
         transaction.sign_by(&chain, signer).await?;
         match submit(node, args, &transaction, request.once).await {
-            Outcome::Done(done) => return Ok(done),
+            Outcome::Done(done) => {
+                let is_repeat = request.once && done.id != transaction.id(&chain);
+                unchanged::note_if(
+                    is_repeat,
+                    "the request with this --id had already taken effect",
+                );
+                return Ok(done);
+            }
             Outcome::NonceUsed => {}
             Outcome::Refused(why) => bail!("{why}"),
             Outcome::Unknown(why) => {

@@ -15,6 +15,7 @@ use aether_node_api::{
     ledgers::{LedgerBlock, LedgerBlocks, LedgerCall, LedgerContent},
     problem::Problem,
 };
+use aether_node_frame::{server::params, typed};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -63,7 +64,7 @@ pub(super) async fn blocks(
     let mempool = mempool_of(&joined)?;
     let status = mempool.group().status().await.map_err(submit_problem)?;
     let newest = before.map_or(status.height, |before| before.saturating_sub(1).min(status.height));
-    let limit = limit.unwrap_or(DEFAULT_BLOCKS).clamp(1, MAX_BLOCKS);
+    let limit = params::page_limit(limit.unwrap_or(DEFAULT_BLOCKS), MAX_BLOCKS)?;
     let after = newest.saturating_sub(limit).max(status.begins_after);
     let mut found = read_blocks(mempool, after, newest).await?;
     found.reverse();
@@ -174,6 +175,7 @@ pub(super) async fn signed(
     Path((ledger, name)): Path<(String, String)>,
 ) -> Result<impl IntoResponse, Problem> {
     let joined = current(&api, &ledger).await?;
+    let name = typed::hex_id(&name);
     Ok(octets(endpoint::signed(mempool_of(&joined)?.group(), &name).await.map_err(problem)?))
 }
 

@@ -11,6 +11,7 @@ use aether_node_api::{
     },
     problem::Problem,
 };
+use aether_node_frame::server::params;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -160,7 +161,8 @@ pub(super) async fn escrows(
     Path(ledger): Path<String>,
     Query(query): Query<After>,
 ) -> Result<Json<Vec<LedgerEscrow>>, Problem> {
-    let after = query.parse()?.map(TransactionId);
+    let after = query.after.as_deref().map(|id| params::parse_id("escrow", id));
+    let after = after.transpose()?.map(TransactionId);
     let page =
         read_current(&api, &ledger, move |_, view| lists::escrows(view, after.as_ref(), PAGE));
     let describe = |(id, Escrow { payer, payee, arbiter, token, amount, until })| LedgerEscrow {

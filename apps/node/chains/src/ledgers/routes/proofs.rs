@@ -5,6 +5,7 @@ use aether_ledger::{
     tokens::{Symbol, holding},
 };
 use aether_node_api::{ledgers::LedgerQuery, problem::Problem};
+use aether_node_frame::typed;
 use axum::{
     extract::{Path, Query, State},
     http::StatusCode,
@@ -84,7 +85,7 @@ pub(super) async fn prove_transaction(
     Path((ledger, name)): Path<(String, String)>,
     Query(query): Query<LedgerQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    let id = endpoint::parse_id(&name).map_err(problem)?;
+    let id = endpoint::parse_id(&typed::hex_id(&name)).map_err(problem)?;
     row_proof(&api, &ledger, Receipt::row(&id), query, false).await
 }
 

@@ -22,6 +22,7 @@ use aether_node_api::{
     },
     problem::Problem,
 };
+use aether_node_frame::server::params;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -81,7 +82,7 @@ pub(super) async fn statement(
     let joined = current(&api, &ledger).await?;
     let mempool = mempool_of(&joined)?;
     let status = mempool.group().status().await.map_err(submit_problem)?;
-    let limit = limit.unwrap_or(50).clamp(1, 1000);
+    let limit = params::page_limit(limit.unwrap_or(50), 1000)?;
     let mut to = before.map_or(status.height, |before| before.saturating_sub(1).min(status.height));
     let mut changes = Vec::new();
     let end = to.saturating_sub(MAX_BLOCKS);

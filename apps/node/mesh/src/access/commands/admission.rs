@@ -9,8 +9,8 @@ use aether_mesh::{
 };
 use aether_node_api::node::{Peer, PeerState};
 use aether_node_frame::{
-    settings,
     terminal::{Common, Output, output},
+    typed,
 };
 use serde::Serialize;
 
@@ -45,9 +45,8 @@ pub(super) async fn invite(
     let node = Node::local(common, &admin.genesis).await;
     ensure_not_revoked(&admin, node.as_ref())?;
     let seeds = if seeds.is_empty() { seeds_of(node.as_ref()) } else { seeds };
-    for seed in &seeds {
-        settings::parse_address(seed).map_err(anyhow::Error::msg)?;
-    }
+    let seeds = seeds.iter().map(|seed| typed::multiaddress(seed).map(|seed| seed.to_string()));
+    let seeds = seeds.collect::<Result<Vec<_>, _>>().map_err(anyhow::Error::msg)?;
     if seeds.is_empty() {
         output::note(
             "the invite has no seed addresses: no node of this mesh is running here, and no \

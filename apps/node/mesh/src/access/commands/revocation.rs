@@ -6,7 +6,7 @@ use aether_mesh::{
     access::{Invite, PublicKey, Revocation, TokenError, Wall, wall_now},
     identity::peer_id,
 };
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, unchanged};
 use anyhow::Context as _;
 use serde::Serialize;
 
@@ -227,7 +227,10 @@ async fn deliver(
     let text = revocation.to_text();
     if !flags.print {
         let node = connect(common, remote)?;
+        let before = unchanged::look(node.client.roll()).await.unwrap_or_default();
         node.explain(node.client.revoke(&text).await)?;
+        let id = peer_id(&revocation.key());
+        unchanged::note_if(before.revoked.iter().any(|one| one.id == id), "it was already revoked");
     }
     let revoked = peer_id(&revocation.key()).to_string();
     if common.output == Output::Json {

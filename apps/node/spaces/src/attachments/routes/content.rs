@@ -4,7 +4,10 @@
 use aether_core::BlobId;
 use aether_crdt::{AttachmentContent, AttachmentError};
 use aether_node_api::problem::Problem;
-use aether_node_frame::server::ranges::{parse_range, requested_range};
+use aether_node_frame::{
+    server::ranges::{parse_range, requested_range},
+    typed,
+};
 use axum::{
     body::Body,
     extract::{Path, Query, State},
@@ -59,7 +62,7 @@ pub(super) async fn read(
 ) -> Result<Response, Problem> {
     let files = files_of(&api, &space, query.timeout_seconds).await?;
     let mut all = files.all(&name).map_err(problem)?;
-    all.retain(|file| query.id.as_ref().is_none_or(|id| *id == file.id.to_string()));
+    all.retain(|file| query.id.as_ref().is_none_or(|id| typed::hex_id(id) == file.id.to_string()));
     let file = all.pop().ok_or(AttachmentError::NotFound(name)).map_err(problem)?;
     let size = file.size;
     let tag = format!("\"{}\"", BlobId::of(format!("{} {}", file.id, file.media_type).as_bytes()));

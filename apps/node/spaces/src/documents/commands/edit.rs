@@ -10,6 +10,7 @@ use aether_node_api::documents::DocumentVersion;
 use aether_node_frame::{
     system,
     terminal::{Common, Output, output},
+    typed::content,
 };
 use anyhow::{Context as _, bail};
 use tempfile::TempPath;
@@ -125,7 +126,7 @@ fn strip_added_newline(before: &str, mut typed: String) -> String {
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).context("failed to read the edited file as UTF-8")
+    std::fs::read(path).and_then(content).context("failed to read the edited file as UTF-8")
 }
 
 /// Runs the editor. As in other programs, the configured editor may be a command with arguments.

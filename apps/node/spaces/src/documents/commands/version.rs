@@ -1,7 +1,7 @@
 //! Resolution of document versions given on the command line.
 
 use aether_node_api::documents::DocumentChange;
-use aether_node_frame::terminal::Connected;
+use aether_node_frame::{terminal::Connected, typed};
 use anyhow::bail;
 
 use crate::documents::cli::DocArgs;
@@ -17,7 +17,7 @@ pub(super) async fn resolve(
     text: Option<&str>,
 ) -> anyhow::Result<Option<Vec<String>>> {
     let Some(text) = text else { return Ok(None) };
-    let hashes: Vec<String> = text.split(',').map(|part| part.trim().to_lowercase()).collect();
+    let hashes: Vec<String> = text.split(',').map(typed::hex_id).collect();
     if hashes.iter().all(|hash| hash.len() == HASH_DIGITS) {
         return Ok(Some(hashes));
     }

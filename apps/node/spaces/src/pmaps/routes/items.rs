@@ -6,7 +6,7 @@ use aether_node_api::{
     problem::Problem,
     spaces::MapEntry,
 };
-use aether_node_frame::server::json::ExactJson;
+use aether_node_frame::server::{json::ExactJson, params};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -179,7 +179,8 @@ pub(super) async fn page(
     let wrong = |error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error);
     let from: Option<ScanCursor> = from.map(|from| from.parse().map_err(wrong)).transpose()?;
     let map = open_at::<Vec<u8>>(&api, &map, level, deadline_seconds).await?;
-    let page = map.scan(from, limit.unwrap_or(DEFAULT_LIMIT)).await.map_err(pmap_problem)?;
+    let limit = params::page_limit(limit.unwrap_or(DEFAULT_LIMIT), usize::MAX)?;
+    let page = map.scan(from, limit).await.map_err(pmap_problem)?;
     Ok(Json(api_page(page)))
 }
 

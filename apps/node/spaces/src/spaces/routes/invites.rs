@@ -7,6 +7,7 @@ use aether_node_api::{
     problem::Problem,
     spaces::{NewSpaceInvite, SpaceInvite, SpaceRole},
 };
+use aether_node_frame::typed;
 use axum::{
     Json,
     extract::{Path, State},
@@ -69,7 +70,11 @@ pub(super) async fn uninvite(
     State(api): State<Api>,
     Path((space, invite)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    open(&api.spaces, &space).await?.revoke_invite(&invite).await.map_err(people_problem)?;
+    open(&api.spaces, &space)
+        .await?
+        .revoke_invite(&typed::hex_id(&invite))
+        .await
+        .map_err(people_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 

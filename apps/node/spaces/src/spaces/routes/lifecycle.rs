@@ -25,6 +25,7 @@ pub(super) async fn close(
     State(api): State<Api>,
     Path(space): Path<String>,
 ) -> Result<StatusCode, Problem> {
+    let space = super::respell(&api.spaces, &space).await;
     let id = api.spaces.find(&space).await.map_err(open_problem)?;
     api.spaces.close(id).await.map_err(open_problem)?;
     Ok(StatusCode::NO_CONTENT)
@@ -44,6 +45,7 @@ pub(super) async fn open_again(
     State(api): State<Api>,
     Path(space): Path<String>,
 ) -> Result<Json<Space>, Problem> {
+    let space = super::respell(&api.spaces, &space).await;
     let id = api.spaces.find(&space).await.map_err(open_problem)?;
     let space = api.spaces.open_again(id).await.map_err(open_problem)?;
     Ok(Json(describe(&space).await?))
@@ -64,6 +66,7 @@ pub(super) async fn delete(
     State(api): State<Api>,
     Path(space): Path<String>,
 ) -> Result<StatusCode, Problem> {
+    let space = super::respell(&api.spaces, &space).await;
     let id = api.spaces.find(&space).await.map_err(open_problem)?;
     api.spaces.delete(id).await.map_err(open_problem)?;
     Ok(StatusCode::NO_CONTENT)

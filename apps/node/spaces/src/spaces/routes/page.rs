@@ -7,6 +7,7 @@ use aether_node_api::{
     problem::Problem,
     spaces::{MapEntry, MapPage},
 };
+use aether_node_frame::server::params;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -56,11 +57,15 @@ pub(super) async fn page(
     Query(query): Query<PageQuery>,
 ) -> Result<Json<MapPage>, Problem> {
     let map = open(&api.spaces, &space).await?.map(&map);
-    blocking(move || read(&map, &query)).await.map(Json)
+    let limit = params::page_limit(query.limit.unwrap_or(DEFAULT_LIMIT), MAX_ENTRIES)?;
+    blocking(move || read(&map, &query, limit)).await.map(Json)
 }
 
-fn read(map: &Map<Vec<u8>, AnyJson>, query: &PageQuery) -> Result<MapPage, LookupError> {
-    let limit = query.limit.unwrap_or(DEFAULT_LIMIT).clamp(1, MAX_ENTRIES);
+fn read(
+    map: &Map<Vec<u8>, AnyJson>,
+    query: &PageQuery,
+    limit: usize,
+) -> Result<MapPage, LookupError> {
     let mut page = MapPage { entries: Vec::new(), next: None, unreadable: 0 };
     let Some(keys) = keys(&query.prefix, query.after.as_deref()) else { return Ok(page) };
     let mut bytes = 0;

@@ -3,7 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use aether_mesh::PeerId;
-use aether_node_frame::terminal::{self, Remote, size, time};
+use aether_node_frame::{
+    terminal::{self, Remote, time},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 use crate::kv::scan::ScanArgs;
@@ -33,13 +36,13 @@ pub enum KvMap {
         #[command(flatten)]
         place: KvMapArgs,
         /// Initial number of shards [default: 16]
-        #[arg(long)]
+        #[arg(long, value_parser = typed::number::<u32>)]
         shards: Option<u32>,
         /// Number of nodes that hold each shard [default: 3]
-        #[arg(long)]
+        #[arg(long, value_parser = typed::number::<u8>)]
         replicas: Option<u8>,
         /// Size at which a shard splits automatically [default: 1 GiB]
-        #[arg(long, value_name = "SIZE", value_parser = size)]
+        #[arg(long, value_name = "SIZE", value_parser = typed::capacity)]
         split_size: Option<u64>,
     },
     /// Join a map, and wait for this node's shards; joining continues if interrupted
@@ -124,6 +127,7 @@ pub enum KvMap {
         #[command(flatten)]
         place: KvMapArgs,
         /// The shard's number
+        #[arg(value_parser = typed::number::<usize>)]
         shard: usize,
         #[command(flatten)]
         wait: WaitArgs,

@@ -15,6 +15,7 @@ use aether_node_api::{
 use aether_node_frame::terminal::{
     Common, Connected, Output,
     output::{self, print_value},
+    unchanged,
 };
 use serde::Serialize;
 
@@ -67,7 +68,10 @@ pub(crate) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
             node.explain(client.put_in_shardmap(&place.map, &key, value).await)
         }
         KvMap::Delete { place, key } => {
+            let read = async |key: &str| client.shardmap_value(&place.map, key).await;
+            let missing = unchanged::Missing::among(std::slice::from_ref(&key), read).await;
             node.explain(client.delete_from_shardmap(&place.map, &key).await)
+                .inspect(|()| missing.note())
         }
         KvMap::Keys { place, prefix } => keys(common, node, &place.map, &prefix).await,
         KvMap::Scan { place, keys } => {

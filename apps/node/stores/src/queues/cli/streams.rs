@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aether_node_frame::terminal::{size, time};
+use aether_node_frame::{terminal::lifetime, typed};
 use clap::{Args, Subcommand};
 
 use super::{Limit, limit};
@@ -24,9 +24,10 @@ pub enum StreamCommand {
         subject: String,
         /// Start at this sequence number
         #[arg(long, value_name = "SEQUENCE", default_value_t = 1)]
+        #[arg(value_parser = typed::number::<u64>)]
         from: u64,
         /// Maximum number of messages to list
-        #[arg(long, default_value_t = 100)]
+        #[arg(long, default_value_t = 100, value_parser = typed::count::<u32>)]
         limit: u32,
     },
     /// Change a stream's limits, and remove the messages that exceed them
@@ -40,6 +41,7 @@ pub enum StreamCommand {
         subject: String,
         /// Keep this many of the newest messages
         #[arg(long, value_name = "MESSAGES", default_value_t = 0)]
+        #[arg(value_parser = typed::number::<u64>)]
         keep: u64,
     },
     /// Delete a stream, with its messages and consumers
@@ -65,20 +67,12 @@ pub struct LimitArgs {
     #[arg(long, value_name = "MESSAGES", value_parser = limit::<u64>)]
     pub(crate) max_messages: Option<Limit<u64>>,
     /// Maximum total size, such as 500MB, or none
-    #[arg(long, value_name = "SIZE", value_parser = size_limit)]
+    #[arg(long, value_name = "SIZE", value_parser = typed::or_none(typed::capacity))]
     pub(crate) max_bytes: Option<Limit<u64>>,
     /// Maximum number of messages per subject, or none
     #[arg(long, value_name = "MESSAGES", value_parser = limit::<u64>)]
     pub(crate) max_per_subject: Option<Limit<u64>>,
     /// Age at which a message is removed, such as 7d, or none
-    #[arg(long, value_name = "TIME", value_parser = age_limit)]
+    #[arg(long, value_name = "TIME", value_parser = typed::or_none(lifetime))]
     pub(crate) max_age: Option<Limit<Duration>>,
-}
-
-fn size_limit(text: &str) -> Result<Limit<u64>, String> {
-    (text != "none").then(|| size(text)).transpose()
-}
-
-fn age_limit(text: &str) -> Result<Limit<Duration>, humantime::DurationError> {
-    (text != "none").then(|| time(text)).transpose()
 }

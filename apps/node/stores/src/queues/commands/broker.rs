@@ -8,7 +8,7 @@ use aether_node_api::{
     raft::client::BackupSource,
     replication::kind::{Cluster, Kind},
 };
-use aether_node_frame::terminal::{Common, Connected};
+use aether_node_frame::terminal::{Common, Connected, unchanged};
 use aether_queue::Backup;
 use serde::Serialize;
 
@@ -49,10 +49,17 @@ pub(super) async fn run(
         }
         BrokerCommand::Ticket => commands::print_ticket(common, node, cluster).await,
         BrokerCommand::Remove { peer } => node.explain(client.remove_broker_member(peer).await),
-        BrokerCommand::MoveLeader { peer } => node.explain(client.move_leader(cluster, peer).await),
-        BrokerCommand::ConfirmTime => node.explain(client.confirm_raft_time().await),
+        BrokerCommand::MoveLeader { peer } => commands::move_leader(node, cluster, peer).await,
+        BrokerCommand::ConfirmTime => commands::confirm_time(node).await,
         BrokerCommand::Leave { force } => node.explain(client.leave_broker(force).await),
-        BrokerCommand::Quota { bytes } => node.explain(client.set_broker_quota(bytes).await),
+        BrokerCommand::Quota { bytes } => {
+            let before = unchanged::look(client.broker()).await;
+            node.explain(client.set_broker_quota(bytes).await)?;
+            if let Some(old) = before {
+                commands::note_quota(old.size, old.quota, bytes);
+            }
+            Ok(())
+        }
         BrokerCommand::Backup { file } => {
             backup::save::<BrokerBackup>(common, node, cluster.name, &file, BackupSource::Local)
                 .await

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aether_node_api::queues::QueueSettings;
-use aether_node_frame::terminal::{Common, Connected, output};
+use aether_node_frame::terminal::{Common, Connected, output, unchanged};
 
 use super::{settings, show};
 use crate::queues::cli::QueueArgs;
@@ -28,6 +28,7 @@ pub(super) async fn run(common: &Common, node: &Connected, args: &QueueArgs) -> 
     if old != Some(new) {
         node.explain(node.client.configure_queue(queue, &new).await)?;
     }
+    unchanged::note_if(old == Some(new), "the queue already has these settings");
     if old.is_none() {
         output::note(&format!("created the queue {queue}, which did not exist"));
     }

@@ -1,7 +1,7 @@
 //! `aether queue stream`.
 
 use aether_node_api::queues::streams::{StreamDetails, StreamLimits, StreamMessage};
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_frame::terminal::{Common, Connected, Output, output, unchanged};
 use aether_queue::streams::DEAD_LETTERS;
 use indicatif::HumanBytes;
 
@@ -34,6 +34,7 @@ pub(super) async fn run(
         }
         StreamCommand::Purge { stream, subject, keep } => {
             let purged = node.explain(client.purge_stream(&stream, &subject, keep).await)?;
+            unchanged::note_if(purged.messages == 0, "the stream has no such messages");
             match common.output {
                 Output::Json => Ok(output::json(&purged)?),
                 Output::Table => Ok(output::line(&format!("{} purged", purged.messages))?),
@@ -56,7 +57,9 @@ async fn set_limits(node: &Connected, args: &LimitArgs) -> anyhow::Result<()> {
         max_age_seconds: max_age.unwrap_or(old.max_age_seconds),
         _non_exhaustive: (),
     };
-    node.explain(node.client.set_stream_limits(&args.stream, &new).await)
+    node.explain(node.client.set_stream_limits(&args.stream, &new).await)?;
+    unchanged::note_if(old == new, "the stream already has these limits");
+    Ok(())
 }
 
 async fn show(common: &Common, node: &Connected, stream: &str) -> anyhow::Result<()> {

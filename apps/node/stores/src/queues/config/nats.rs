@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct Nats {
     /// The address of the NATS listener.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub listen: Option<SocketAddr>,
     /// The `host:port` advertised to clients for reconnecting to this listener.
     pub advertise: Option<String>,

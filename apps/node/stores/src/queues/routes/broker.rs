@@ -27,7 +27,7 @@ use crate::{
     raft::{
         Overview, checks,
         config::broker_options,
-        params::{Forcing, Leaving, Replacing, Saving},
+        params::{Forcing, Leaving, Replacing, Saving, check_quota},
     },
 };
 
@@ -211,6 +211,6 @@ pub(super) async fn set_quota(
     State(api): State<Api>,
     Json(KvQuota { bytes }): Json<KvQuota>,
 ) -> Result<StatusCode, Problem> {
-    open(&api)?.set_quota(bytes).await?;
+    open(&api)?.set_quota(check_quota(bytes)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, path::PathBuf};
 
+use aether_node_frame::typed;
 use clap::{Args, ValueEnum};
 
 /// Arguments that define a rule.
@@ -134,7 +135,7 @@ pub struct ExplainArgs {
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) cookie: Vec<String>,
     /// Ask as a visitor with this address
-    #[arg(long, value_name = "IP")]
+    #[arg(long, value_name = "IP", value_parser = typed::ip)]
     pub(crate) client: Option<IpAddr>,
     /// Ask for this method [default: GET]
     #[arg(long, value_name = "METHOD")]

@@ -1,19 +1,14 @@
 //! What the commands for rules, purges and warming share.
 
-use std::{io, path::Path};
+use std::path::Path;
 
 use aether_node_api::{client::ClientError, problem::Problem};
-use aether_node_frame::terminal::output;
-use anyhow::Context as _;
+use aether_node_frame::terminal::{input::read_text, output};
 
 /// Reads the lines of a file, or of stdin for `-`, without empty ones and comments.
 pub(super) fn read_list(file: &Path) -> anyhow::Result<Vec<String>> {
-    let text = match file == Path::new("-") {
-        true => io::read_to_string(io::stdin()),
-        false => std::fs::read_to_string(file),
-    };
-    let text = text.with_context(|| format!("can't read {}", file.display()))?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let text = read_text(file)?;
+    let lines = text.lines().map(str::trim);
     Ok(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(Into::into).collect())
 }
 

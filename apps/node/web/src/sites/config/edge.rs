@@ -11,7 +11,10 @@ use std::{
 
 use aether_cdn::{IpNet, Location, Place};
 use aether_listener::tls;
-use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
+use aether_node_frame::{
+    settings::{Key, Section, SettingsError, Sources, key, values},
+    typed,
+};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::Cdn;
@@ -25,7 +28,7 @@ pub struct EdgeSettings {
     pub(crate) networks: Vec<IpNet>,
     #[serde(deserialize_with = "place")]
     pub place: Option<Place>,
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_socket")]
     pub(crate) dns: Option<SocketAddr>,
     #[serde(deserialize_with = "values::words")]
     pub(crate) dns_names: Vec<String>,
@@ -52,7 +55,8 @@ fn parse_all<'de, D: Deserializer<'de>, T: FromStr>(
 }
 
 fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpAddr>, D::Error> {
-    parse_all(deserializer, "an IP address such as 203.0.113.5")
+    let parse = |text: String| typed::ip(&text).map_err(D::Error::custom);
+    values::words(deserializer)?.into_iter().map(parse).collect()
 }
 
 fn networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
