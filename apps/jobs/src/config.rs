@@ -23,6 +23,8 @@ pub struct Config {
     /// How long a coordinator or worker may be silent before its work goes to another. Only
     /// members of the broker use this. Default: 3 seconds.
     pub lease: Duration,
+    /// The node's name in results that are grouped by node. Default: its peer id.
+    pub name: Option<String>,
     /// How tasks run.
     pub engine: Engine,
 }
@@ -35,6 +37,7 @@ impl Default for Config {
             shares: BTreeMap::new(),
             slots: cores.min(Presence::MAX_SLOTS as usize),
             lease: Duration::from_secs(3),
+            name: None,
             engine: Engine::default(),
         }
     }
@@ -52,6 +55,12 @@ impl Config {
         require((1..=3600).contains(&self.lease.as_secs()), || {
             format!("invalid jobs.lease {}: use 1s to 1h", humantime::format_duration(self.lease))
         })?;
+        if let Some(name) = &self.name {
+            let is_plain = !name.contains(|c: char| c.is_control() || c == '\\');
+            require(is_plain && (1..=256).contains(&name.len()), || {
+                format!("invalid jobs.name {name:?}: use 1 to 256 printable bytes, no backslash")
+            })?;
+        }
         shares::check_names(self.shares.keys())
     }
 }

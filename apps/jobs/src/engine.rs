@@ -22,9 +22,9 @@
 //!
 //! | step | modules |
 //! |---|---|
-//! | finding and cutting input | `files`, `splitter`, `splits`, `piece` |
-//! | reading it | `lines`, `scan`, `rows`, `json` |
-//! | running maps and reduces | `map`, `columns`, `reduce`, `command`, `repeat`, `functions` |
+//! | finding and cutting input | `files`, `sniff`, `splitter`, `splits`, `piece` |
+//! | reading it | `lines`, `scan`, `columns`, `json`, `selector`, `numbers` |
+//! | running maps and reduces | `map`, `reduce`, `tallies`, `top`, `command`, `repeat`, `functions` |
 //! | from a map to a reduce | `sink`, `word_cache`, `fold_table`, `folding`, `sort`, `runs`, `partitions`, `tournament`, `merging`, `scratch` |
 //! | reading the result | `result` |
 //! | all of it, without a node | `local` |
@@ -42,19 +42,23 @@ mod lines;
 mod local;
 mod map;
 mod merging;
+mod numbers;
 mod partitions;
 mod piece;
 mod reduce;
 mod repeat;
 mod result;
-mod rows;
 mod runs;
 mod scan;
 mod scratch;
+mod selector;
 mod sink;
+mod sniff;
 mod sort;
 mod splits;
 mod splitter;
+mod tallies;
+mod top;
 mod tournament;
 mod word_cache;
 
@@ -71,7 +75,10 @@ pub use self::{
     splits::{Locate, MAX_SPLITS, MapInput, Split},
     splitter::split,
 };
-use crate::program::{Counters, Program, TaskError};
+use crate::{
+    findings::Findings,
+    program::{Counters, Program, TaskError},
+};
 
 /// The size of each buffer for reading or writing.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -125,6 +132,8 @@ pub struct Task<'a> {
     pub files: &'a [SourceFile],
     /// Makes the task fail, and kills its command.
     pub cancel: &'a CancellationToken,
+    /// The name of the node whose shared files a map reads.
+    pub node: Option<&'a str>,
 }
 
 impl<'a> Task<'a> {
@@ -134,7 +143,13 @@ impl<'a> Task<'a> {
         files: &'a [SourceFile],
         cancel: &'a CancellationToken,
     ) -> Self {
-        Self { program, files, cancel }
+        Self { program, files, cancel, node: None }
+    }
+
+    /// Returns the name with which each key starts, if the program groups by node.
+    fn node_in_key(&self) -> Result<Option<&str>> {
+        let name = || self.node.ok_or_else(|| TaskError::permanent("--by-node needs shared files"));
+        self.program.query.is_by_node.then(name).transpose()
     }
 }
 
@@ -148,6 +163,7 @@ pub struct Report {
     pub stderr: String,
     /// The size of a fold's output as text.
     pub(crate) text_bytes: Option<u64>,
+    pub(crate) findings: Findings,
 }
 
 impl Report {

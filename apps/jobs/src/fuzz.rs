@@ -5,10 +5,10 @@ use aether_core::SecretKey;
 use crate::{
     engine::Split,
     error::Error,
-    fold::{Decimal, Partial},
+    fold::{Decimal, Fold, Partial},
     ids::{JobId, Key, round_trip},
     job::{SignedJob, Terms},
-    program::{Fold, Format},
+    program::Format,
     proto::Record,
     rpc::{self, Request},
 };
@@ -54,9 +54,9 @@ pub fn value(data: &[u8]) {
         assert_eq!(Partial::parse(partial.to_string().as_bytes()), Some(partial));
     }
     for partial in Partial::parse(data).into_iter().chain(round_trip(data)) {
-        let mut merged = partial;
-        let _ = merged.merge(&partial);
-        for fold in Fold::ALL {
+        let mut merged = partial.clone();
+        merged.merge(&partial);
+        for &fold in Fold::ALL {
             let _ = merged.result(fold).map(|result| result.to_string());
         }
     }

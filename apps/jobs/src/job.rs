@@ -13,7 +13,10 @@ use crate::{
     error::{Error, require},
     ids::{Blob, JobId, Key, NodeId, decode, encode},
     permission::Signed,
-    program::Program,
+    program::{
+        Program,
+        query::{decode_tagged, encode_tagged},
+    },
 };
 
 /// The maximum number of splits in a job.
@@ -35,7 +38,8 @@ const CONSENT: Domain = Domain::new("aether 2026-12 consent to end a job v1");
 #[rustfmt::skip]
 pub struct Job {
     /// The map and the reduce.
-    #[n(0)] pub program: Program,
+    #[cbor(n(0), encode_with = "encode_tagged", decode_with = "decode_tagged")]
+    pub program: Program,
     /// The data.
     #[n(1)] pub input: Input,
     /// [Staged](crate::Jobs::stage) files that each command finds in its folder, by name.
@@ -145,6 +149,9 @@ impl Job {
         })?;
         require(self.agree == 1 || self.check_percent == 0, || {
             "--agree repeats every task already: leave out --check".into()
+        })?;
+        require(!self.program.query.is_by_node || self.input.share().is_some(), || {
+            "--by-node needs --on: only shared files belong to a node".into()
         })?;
         let Some((share, pattern)) = self.input.share() else { return Ok(()) };
         require(!self.is_verified(), || {

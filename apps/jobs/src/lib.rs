@@ -38,8 +38,10 @@
 //! |---|---|
 //! | `error` | errors of jobs and pipelines |
 //! | `ids` | the ids of jobs, nodes, keys and blobs, and their encoding |
+//! | `fold` | exact counts, sums, extremes, means and percentiles |
+//! | `condition` | comparing a field with a value |
 //! | `program` | what a job computes: its map and its reduce |
-//! | `fold` | exact counts, sums, extremes and means |
+//! | `findings` | what the maps assumed about their input, and whether it holds for all of it |
 //! | `engine` | one machine's work: splitting files, running maps, sorting, running reduces |
 //! | `permission` | signatures, and the keys that a machine's owner has allowed |
 //! | `journal` | a fenced log in the broker |
@@ -60,10 +62,12 @@
 //! | `pipelines` | windows over streams |
 //! | `fuzz` | the entry points of the fuzz targets |
 
+mod condition;
 mod config;
 mod coordinator;
 pub mod engine;
 mod error;
+mod findings;
 mod fold;
 #[cfg(fuzzing)]
 pub mod fuzz;
@@ -86,12 +90,17 @@ mod storage;
 mod worker;
 
 pub use self::{
+    condition::Condition,
     config::Config,
     error::Error,
+    fold::Fold,
     handle::{JobOutput, Jobs},
     ids::{Blob, JobId, Key, NodeId},
     job::{Consent, Draft, Input, Job, MAX_SPLITS, SignedJob},
     permission::Allowed,
-    program::{Columns, Counters, Fold, Format, Function, Map, Program, Reduce, TaskError},
+    program::{
+        BadLines, Columns, Counters, Format, Function, Heading, Map, Program, Query, Reduce,
+        TaskError,
+    },
     status::{JobResult, JobState, JobStatus, LogEntry, NodeInfo, Phase, PhaseStatus, TaskStatus},
 };

@@ -1,11 +1,21 @@
 //! What a job computes: its map and its reduce, and what a task reports about them.
 
+mod heading;
+pub(crate) mod query;
+
 use std::{collections::BTreeMap, fmt, io, str::FromStr};
 
 use minicbor::{Decode, Encode};
 use regex::bytes::Regex;
 
-use crate::error::{Error, require};
+pub use self::{
+    heading::Heading,
+    query::{BadLines, Query},
+};
+use crate::{
+    error::{Error, require},
+    fold::Fold,
+};
 
 /// The maximum number of reduce tasks.
 const MAX_REDUCERS: u32 = 256;
@@ -26,7 +36,7 @@ pub struct Program {
     #[n(2)] pub reduce: Option<Reduce>,
     /// The number of partitions, up to 256. Default: 4 for folds, and otherwise 1.
     #[n(3)] pub reducers: u32,
-    /// The format of the input. By default, each file's name decides.
+    /// The format of the input. By default, it is detected for each file.
     #[n(4)] pub format: Option<Format>,
     /// The size at which files are cut, in bytes. Default: 32 MiB.
     #[n(5)] pub split_size: u64,
@@ -38,6 +48,8 @@ pub struct Program {
     /// The number of leading tab-separated fields that a fold takes as the key of a map's line.
     /// Default: 1. [`Map::Columns`] has its own.
     #[n(8)] pub key_fields: u8,
+    /// How tables are read, and which rows and keys are wanted.
+    #[cbor(n(9), default, skip_if = "Query::is_none")] pub query: Query,
 }
 
 /// A map.
@@ -78,12 +90,14 @@ impl Columns {
         Self { by, values, decimal: None }
     }
 
-    fn check(&self) -> Result<(), Error> {
+    fn check(&self, program: &Program) -> Result<(), Error> {
+        let names = program.wanted_columns();
+        let counts_rows = !names.is_empty() && !program.reading_folds().is_empty();
         let count = self.by.len().max(self.values.len());
-        require((1..=MAX_COLUMNS).contains(&count), || {
+        require((count > 0 || counts_rows) && count <= MAX_COLUMNS, || {
             format!("invalid number of columns {count}: give 1 to {MAX_COLUMNS} to --by or --value")
         })?;
-        for name in self.names() {
+        for name in names {
             require(!name.trim().is_empty() && name.len() <= 256, || {
                 format!("invalid column name {name:?}: use 1 to 256 bytes")
             })?;
@@ -92,11 +106,6 @@ impl Columns {
         require(matches!(decimal, '.' | ','), || {
             format!("invalid decimal separator {decimal:?}: use a point or a comma")
         })
-    }
-
-    /// Returns the names of the key's columns, and then those of the values.
-    pub(crate) fn names(&self) -> Vec<&str> {
-        self.by.iter().chain(&self.values).map(String::as_str).collect()
     }
 }
 
@@ -111,20 +120,6 @@ pub enum Reduce {
     #[n(1)] Command(#[n(0)] String),
     /// Calls a function that each worker has registered.
     #[n(2)] Function(#[n(0)] Function),
-}
-
-/// A summary of a key's values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(index_only)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "the names are self-explanatory")]
-#[rustfmt::skip]
-pub enum Fold {
-    #[n(0)] Count,
-    #[n(1)] Sum,
-    #[n(2)] Min,
-    #[n(3)] Max,
-    #[n(4)] Mean,
 }
 
 /// The format of input files, which decides where they may be cut.
@@ -170,7 +165,6 @@ macro_rules! named {
     };
 }
 
-named!(Fold, "fold": Count = "count", Sum = "sum", Min = "min", Max = "max", Mean = "mean");
 named!(Format, "format": Text = "text", Csv = "csv", JsonLines = "jsonl", Whole = "whole");
 
 /// The name and version under which workers register a Rust function.
@@ -193,7 +187,7 @@ impl Function {
 #[cbor(index_only)]
 #[rustfmt::skip]
 pub(crate) enum Layout {
-    /// The maps' texts, which are joined.
+    /// The maps' texts, which are joined, or the one text of the top keys.
     #[n(0)] Pieces,
     /// The reduces' texts, which are merged as by `sort -m`.
     #[n(1)] Partitions,
@@ -206,6 +200,7 @@ impl Layout {
     pub(crate) const fn of(program: &Program) -> Self {
         match program.reduce {
             None => Self::Pieces,
+            Some(_) if program.query.top.is_some() => Self::Pieces,
             Some(Reduce::Fold(_)) => Self::Runs,
             Some(_) => Self::Partitions,
         }
@@ -232,6 +227,7 @@ impl Program {
             ok_statuses: Vec::new(),
             is_per_file: false,
             key_fields: 1,
+            query: Query::NONE,
         }
     }
 
@@ -251,6 +247,7 @@ impl Program {
         }
         self.check_commands()?;
         self.check_map()?;
+        self.check_query()?;
         self.check_folds()
     }
 
@@ -286,7 +283,7 @@ impl Program {
             (Map::Grep(pattern), _) => Regex::new(pattern)
                 .map(drop)
                 .map_err(|error| Error::Invalid(format!("invalid --grep {pattern:?}: {error}"))),
-            (Map::Columns(columns), _) => columns.check(),
+            (Map::Columns(columns), _) => columns.check(self),
             _ => Ok(()),
         }
     }
@@ -377,5 +374,14 @@ impl TaskError {
 impl From<io::Error> for TaskError {
     fn from(error: io::Error) -> Self {
         error.downcast().unwrap_or_else(|other| Self::new(other.to_string()))
+    }
+}
+
+impl From<aether_tables::Error> for TaskError {
+    fn from(error: aether_tables::Error) -> Self {
+        match error {
+            aether_tables::Error::Io(error) => error.into(),
+            malformed => Self::permanent(malformed),
+        }
     }
 }

@@ -8,10 +8,10 @@ use std::{
 use minicbor::{Decode, Encode};
 
 use crate::{
-    error::Error,
+    error::{Error, require},
     ids::{Blob, JobId, Key, NodeId},
     permission::Allowed,
-    program::{Counters, Function, Layout, Program, TaskError},
+    program::{Counters, Function, Heading, Layout, Program, TaskError},
 };
 
 /// Whether a job has ended, and how.
@@ -161,6 +161,10 @@ pub struct JobResult {
     #[n(3)] pub holders: BTreeSet<NodeId>,
     /// When the nodes remove it.
     #[n(4)] pub expires: u64,
+    /// What the fields of its lines are.
+    #[cbor(n(6), default)] pub heading: Heading,
+    /// What the maps assumed about the input, and what they set aside.
+    #[cbor(n(7), default)] pub notes: Vec<String>,
 }
 
 /// What a node offers to jobs.
@@ -178,12 +182,17 @@ pub struct NodeInfo {
     #[n(3)] pub allowed: Allowed,
     /// The functions that it has registered.
     #[n(4)] pub functions: BTreeSet<Function>,
+    /// The newest revision of programs that it runs.
+    #[cbor(n(5), default)] pub(crate) revision: u32,
 }
 
 impl NodeInfo {
     /// Checks that the node runs a program for a key.
     pub(crate) fn accepts(&self, key: Key, program: &Program) -> Result<(), Error> {
         self.allowed.check(key, program.has_commands())?;
+        require(self.revision >= program.revision(), || {
+            "its release is too old for this job's flags or folds: upgrade it".into()
+        })?;
         match program.functions().into_iter().find(|needed| !self.functions.contains(needed)) {
             Some(missing) => Err(Error::Invalid(format!("function {missing} isn't registered"))),
             None => Ok(()),

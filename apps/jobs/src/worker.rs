@@ -26,6 +26,7 @@ use crate::{
     ids::{JobId, NodeId},
     job::{SignedJob, Terms},
     metrics::Metrics,
+    program::query::REVISION,
     proto::{AttemptId, Outcome, Presence},
     rpc::{self, Answer, Assign, Describe, Progress},
     status::NodeInfo,
@@ -62,7 +63,8 @@ struct Assigned {
 }
 
 impl Worker {
-    pub(crate) fn new(node: &Node, config: Config, storage: Arc<Storage>) -> Self {
+    pub(crate) fn new(node: &Node, mut config: Config, storage: Arc<Storage>) -> Self {
+        config.name.get_or_insert_with(|| node.id().to_string());
         let slots = Arc::new(Semaphore::new(config.slots));
         let machine = Arc::new(Machine { config, slots, metrics: Metrics::of(node) });
         Self { id: node.id().into(), machine, storage, jobs: Arc::default() }
@@ -81,6 +83,7 @@ impl Worker {
             shares: config.shares.keys().cloned().collect(),
             allowed: config.allowed.clone(),
             functions: config.engine.functions.names(),
+            revision: REVISION,
         }
     }
 

@@ -1,198 +1,213 @@
 //! The map that selects columns of CSV, or fields of JSON Lines.
 
-use std::io::Read;
+use std::{borrow::Cow, collections::BTreeSet, io::Read};
 
-use aether_tables::{
-    Decimal::{Comma, Point},
-    is_totals_label,
-};
+use aether_tables::{Fit, Flaw, Row, is_totals_label, scan::without_mark};
 use memchr::memchr_iter;
 
 use super::{
-    Report, Result, excerpt,
-    folding::needs_numbers,
-    json,
-    lines::LineReader,
+    Report, Result, Task, excerpt, json,
+    lines::{LineReader, push_escaped},
+    numbers::Bad,
     piece::{Piece, Table},
-    rows::{self, Row},
+    selector::{Cells, Selector},
     sink::Sink,
 };
 use crate::{
-    fold::{Decimal, FoldError},
-    program::{Columns, Program, TaskError},
+    findings::Sighting,
+    fold::plain_number,
+    program::{BadLines, Query, TaskError},
 };
 
-/// Builds one record at a time from selected cells.
-pub(super) struct Selector<'a, S> {
-    sink: &'a mut S,
-    names: Vec<&'a str>,
-    /// The number of leading columns that are printed as text.
-    texts: usize,
-    /// The number of columns that are used. Those after the texts are parsed as numbers.
-    used: usize,
-    text: Vec<u8>,
-    numbers: Vec<Option<Decimal>>,
+/// A row, and the index of each wanted column in it.
+struct TableCells<'a>(&'a Row<'a>, &'a [usize]);
+
+impl Cells for TableCells<'_> {
+    #[inline]
+    fn text(&self, index: usize) -> Cow<'_, [u8]> {
+        self.0.cell(self.1[index])
+    }
 }
 
-impl<'a, S: Sink> Selector<'a, S> {
-    pub(super) fn new(program: &Program, columns: &'a Columns, sink: &'a mut S) -> Self {
-        let names = columns.names();
-        let texts = if program.folds().is_some() { columns.by.len() } else { names.len() };
-        let used = if needs_numbers(program) { names.len() } else { texts };
-        Self { sink, names, texts, used, text: Vec::new(), numbers: Vec::new() }
+/// The JSON of each wanted field of an object.
+struct Fields<'a>(&'a [Option<&'a str>]);
+
+impl Cells for Fields<'_> {
+    fn text(&self, index: usize) -> Cow<'_, [u8]> {
+        match json::text(self.0[index].unwrap_or("null")) {
+            Cow::Borrowed(text) => text.as_bytes().into(),
+            Cow::Owned(text) => text.into_bytes().into(),
+        }
+    }
+
+    fn identity(&self, index: usize) -> Cow<'_, [u8]> {
+        json::text(&plain_number(self.0[index].unwrap_or("null"))).as_bytes().to_vec().into()
+    }
+
+    fn has(&self, index: usize) -> bool {
+        self.0[index].is_some()
+    }
+}
+
+/// Maps the text below a piece's `top`. `lines` counts the lines that succeeded.
+pub(super) fn map(
+    task: &Task,
+    piece: &Piece,
+    top: &[u8],
+    text: impl Read,
+    lines: &mut u64,
+    sink: &mut impl Sink,
+    report: &mut Report,
+) -> Result<()> {
+    let selector = Selector::new(task, piece)?;
+    let query = &task.program.query;
+    let first_line = piece.first_line(top).unwrap_or(1);
+    let mut reader =
+        Reader { query, piece, selector, sink, report, first_line, lines, filtered: 0 };
+    match &piece.table {
+        Some(table) => reader.csv(text, table, top)?,
+        None => reader.json_lines(text)?,
+    }
+    reader.report.count("filtered rows", reader.filtered);
+    reader.selector.finish(&piece.name, &mut reader.report.findings);
+    Ok(())
+}
+
+struct Reader<'a, S> {
+    query: &'a Query,
+    piece: &'a Piece,
+    selector: Selector<'a>,
+    sink: &'a mut S,
+    report: &'a mut Report,
+    first_line: u64,
+    lines: &'a mut u64,
+    filtered: u64,
+}
+
+impl<S: Sink> Reader<'_, S> {
+    /// Returns the number of the current line.
+    const fn line(&self) -> u64 {
+        self.first_line + *self.lines
     }
 
     #[inline]
-    fn push(&mut self, index: usize, cell: &[u8], table: Option<&Table>) -> Result<()> {
-        if index >= self.texts {
-            let number = match table {
-                Some(table) => table_number(cell, table),
-                None => Decimal::parse(cell).map_err(TaskError::from),
-            };
-            self.numbers
-                .push(number.map_err(|error| error.at(format!("column {}", self.names[index])))?);
-            return Ok(());
+    fn row(&mut self, cells: &impl Cells, text: &[u8]) -> Result<()> {
+        match self.selector.select(cells, self.line()) {
+            Ok(true) if matches!(self.query.bad_lines, BadLines::List(_)) => {}
+            Ok(true) => self.selector.emit(cells, self.sink)?,
+            Ok(false) => self.filtered += 1,
+            Err(bad) => self.set_aside(bad, text)?,
         }
-        if index > 0 {
-            self.text.push(b'\t');
-        }
-        for byte in cell {
-            match byte {
-                b'\t' | b'\n' | b'\r' | b'\\' => self.text.extend(byte.escape_ascii()),
-                _ => self.text.push(*byte),
+        Ok(())
+    }
+
+    #[cold]
+    fn set_aside(&mut self, Bad { why, can_skip }: Bad, text: &[u8]) -> Result<()> {
+        let file = &self.piece.name;
+        let line = self.line();
+        match self.query.bad_lines {
+            _ if !can_skip => Err(TaskError::permanent(why)),
+            BadLines::Fail => {
+                Err(TaskError::permanent(format!("{why}; --skip-bad-lines sets such lines aside")))
+            }
+            BadLines::Skip => {
+                self.report.count("bad lines", 1);
+                self.report.findings.set_aside(Sighting::new(file, Some(line), &why));
+                Ok(())
+            }
+            BadLines::List(_) => {
+                let mut listed = self.selector.node().to_vec();
+                for field in [file, &line.to_string(), &why] {
+                    push_escaped(&mut listed, field.as_bytes());
+                    listed.push(b'\t');
+                }
+                push_escaped(&mut listed, text.strip_suffix(b"\r").unwrap_or(text));
+                self.sink.line(&listed)
             }
         }
-        Ok(())
     }
 
-    #[inline]
-    fn emit(&mut self) -> Result<()> {
-        self.sink.record(&self.text, &self.numbers)?;
-        self.text.clear();
-        self.numbers.clear();
-        Ok(())
-    }
-
-    /// Maps the rows below a header. `lines` counts the lines that succeeded.
-    pub(super) fn csv(
-        &mut self,
-        text: impl Read,
-        piece: &Piece,
-        table: &Table,
-        lines: &mut u64,
-        report: &mut Report,
-    ) -> Result<()> {
-        if table.columns.len() != self.names.len()
-            || table.columns.iter().any(|column| *column >= table.width)
+    fn csv(&mut self, text: impl Read, table: &Table, top: &[u8]) -> Result<()> {
+        let form = table.form(top, &self.query.hints);
+        let file = &self.piece.name;
+        if table.columns.len() != self.selector.names.len()
+            || table.columns.iter().any(|column| *column >= form.names.len())
         {
             return Err(TaskError::permanent("the split was made for other columns"));
         }
+        self.report.findings.lack(&BTreeSet::new());
+        let is_last = self.piece.range.end == self.piece.file_size;
         let mut ends_with_totals = false;
-        rows::read(text, table.separator, lines, |row| {
-            let first = row.cell(0);
-            if first.is_empty() && row.is_empty_from(1) {
-                report.count("empty rows", 1);
-                return Ok(());
+        form.dialect.read(text, |row| -> Result<()> {
+            match form.fit(row) {
+                Ok(Fit::Data) => {
+                    if form.is_suspect(row, &self.query.hints) {
+                        let line = Some(self.line());
+                        self.report.findings.note(file, line, &Flaw::JoinedRows.to_string());
+                    }
+                    let filtered = self.filtered;
+                    self.row(&TableCells(row, &table.columns), row.bytes())?;
+                    ends_with_totals =
+                        is_last && filtered == self.filtered && is_totals_label(&row.cell(0));
+                }
+                Ok(Fit::Empty) => self.report.count("empty rows", 1),
+                Ok(Fit::Header) => self.report.count("repeated headers", 1),
+                Err(flaw) => {
+                    let bad = Bad { why: row.explain(flaw), can_skip: form.can_skip(row, flaw) };
+                    self.set_aside(bad, row.bytes())?;
+                }
             }
-            if row.len() < table.width || !row.is_empty_from(table.width) {
-                return Err(wrong_width(row, table));
-            }
-            ends_with_totals = is_totals_label(&first);
-            for (index, column) in table.columns[..self.used].iter().enumerate() {
-                self.push(index, &row.cell(*column), Some(table))?;
-            }
-            self.emit()
+            *self.lines += row.lines();
+            Ok(())
         })?;
-        if ends_with_totals && piece.range.end == piece.file_size {
-            report
-                .log(&format!("{}: the last row is counted, but looks like totals\n", piece.name));
+        if ends_with_totals {
+            self.report.log(&format!("{file}: the last row is counted, but looks like totals\n"));
         }
         Ok(())
     }
 
-    /// Maps JSON objects. `lines` counts the lines that succeeded.
-    pub(super) fn json_lines(
-        &mut self,
-        text: impl Read,
-        lines: &mut u64,
-        report: &mut Report,
-    ) -> Result<()> {
-        let mut absent = 0;
-        LineReader::new(text).blocks(|block| {
-            let mut found = vec![None; self.used];
+    fn json_lines(&mut self, text: impl Read) -> Result<()> {
+        let wanted = self.selector.names.len();
+        let printed = self.selector.printed();
+        let mut missing = 0;
+        let mut absent = None::<BTreeSet<usize>>;
+        LineReader::new(text).blocks(|block| -> Result<usize> {
+            let mut found = vec![None; wanted];
             let mut start = 0;
             for end in memchr_iter(b'\n', block) {
-                match json::without_mark(&block[start..end]).trim_ascii() {
-                    [] => report.count("empty rows", 1),
-                    line => {
-                        self.object(line, &mut found)?;
-                        absent += found.iter().filter(|field| field.is_none()).count() as u64;
-                    }
+                let line = without_mark(&block[start..end]);
+                if line.trim_ascii().is_empty() {
+                    self.report.count("empty rows", 1);
+                } else if let Err(error) =
+                    json::extract(line.trim_ascii(), &self.selector.names, &mut found)
+                {
+                    self.set_aside(invalid_json(line.trim_ascii(), self.line(), &error), line)?;
+                } else {
+                    missing += found[..printed].iter().filter(|field| field.is_none()).count();
+                    let absent = absent.get_or_insert_with(|| (0..wanted).collect());
+                    absent.retain(|index| found[*index].is_none());
+                    self.row(&Fields(&found), line)?;
                 }
-                *lines += 1;
+                *self.lines += 1;
                 start = end + 1;
             }
             Ok(block.len())
         })?;
-        report.count("missing fields", absent);
+        self.report.count("missing fields", missing as u64);
+        absent.iter().for_each(|fields| self.report.findings.lack(fields));
         Ok(())
     }
-
-    fn object<'b>(&mut self, line: &'b [u8], found: &mut [Option<&'b str>]) -> Result<()> {
-        json::extract(line, &self.names[..self.used], found).map_err(|error| {
-            let why = error.to_string().replace(" at line 1 ", " at ");
-            TaskError::permanent(format!(
-                "invalid JSON {} ({why:.200}): expected one object in each line",
-                excerpt(line)
-            ))
-        })?;
-        for (index, field) in found.iter().enumerate() {
-            self.push(index, json::text(field.unwrap_or("null")).as_bytes(), None)?;
-        }
-        self.emit()
-    }
 }
 
-fn wrong_width(row: &Row, table: &Table) -> TaskError {
-    let advice = match row.len() < table.width {
-        true => "empty cells need separators too".to_owned(),
-        false => format!("a cell that contains {:?} needs quotes", char::from(table.separator)),
-    };
-    TaskError::permanent(format!(
-        "row {} has {} cells, but the header has {}: {advice}",
-        excerpt(row.bytes()),
-        row.len(),
-        table.width
+fn invalid_json(line: &[u8], number: u64, error: &serde_json::Error) -> Bad {
+    if number == 1 && matches!(line, [b'['] | [b'[', b'{', ..]) {
+        return Bad::guess(
+            "the file is one JSON array: make lines of it, as by jq -c '.[]'".into(),
+        );
+    }
+    let why = error.to_string().replace(" at line 1 ", " at ");
+    Bad::row(format!(
+        "invalid JSON {} ({why:.200}): expected one object in each line",
+        excerpt(line)
     ))
-}
-
-#[inline]
-fn table_number(cell: &[u8], table: &Table) -> Result<Option<Decimal>> {
-    // If commas separate the cells, assume a decimal point.
-    let has_points = table.decimal.map_or(table.separator == b',', |decimal| decimal == '.');
-    match Decimal::parse(cell) {
-        Ok(number) if has_points || !cell.contains(&b'.') => Ok(number),
-        Err(error @ FoldError::TooManyDigits(_)) => Err(error.into()),
-        _ => formatted_number(cell, table.decimal).map(Some),
-    }
-}
-
-/// Parses a number as spreadsheets print it, such as `1.234,50`.
-fn formatted_number(cell: &[u8], decimal: Option<char>) -> Result<Decimal> {
-    let text = String::from_utf8_lossy(cell);
-    let readings = [('.', Point), (',', Comma)].map(|(mark, form)| {
-        decimal.is_none_or(|decimal| decimal == mark).then_some(())?;
-        Decimal::parse(form.normalize(text.trim_start_matches('+'))?.as_bytes()).ok()?
-    });
-    match readings {
-        [Some(one), Some(other)] if one != other => Err(TaskError::permanent(format!(
-            "ambiguous number {text}: pass `--decimal comma` or `--decimal point`"
-        ))),
-        [Some(number), _] | [_, Some(number)] => Ok(number),
-        [None, None] => Err(TaskError::permanent(format!(
-            "invalid number {}: expected one like -12{}5, or NA for a missing value",
-            excerpt(cell),
-            decimal.unwrap_or('.')
-        ))),
-    }
 }

@@ -22,7 +22,7 @@ use super::{
     CancellationToken, Emit, Engine, MAX_STDERR_BYTES, Report, Result, SourceFile, Task, cancelled,
     check_cancel, excerpt, lines::LineReader, scratch::ScratchFile,
 };
-use crate::program::TaskError;
+use crate::program::{TaskError, query::NODE_VARIABLE};
 
 /// The variables that hold the name of a map's file, in Hadoop 2 and in Hadoop 1.
 pub(super) const FILE_VARIABLES: [&str; 2] = ["mapreduce_map_input_file", "map_input_file"];
@@ -63,7 +63,7 @@ impl Engine {
             install(file, folder.path()).map_err(|error| TaskError::from(error).at(&file.name))?;
         }
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let mut group = runtime.block_on(async { self.spawn(invocation, folder.path()) })?;
+        let mut group = runtime.block_on(async { self.spawn(task, invocation, folder.path()) })?;
         let stdout = group.leader.stdout.take().expect("stdout is piped");
         let pipe = group.leader.stderr.take().expect("stderr is piped");
         let stderr = Stderr { pipe, line: Vec::new(), report };
@@ -77,7 +77,7 @@ impl Engine {
         check_status(status?, invocation, &task.program.ok_statuses, &report.stderr)
     }
 
-    fn spawn(&self, invocation: &Invocation, folder: &Path) -> Result<ProcessGroup> {
+    fn spawn(&self, task: &Task, invocation: &Invocation, folder: &Path) -> Result<ProcessGroup> {
         let shell = ["bash", "-o", "pipefail", "-c", invocation.command];
         let words: Vec<&str> = self.wrapper.iter().map(String::as_str).chain(shell).collect();
         let setting = if self.wrapper.is_empty() { "" } else { ", this node's jobs.wrapper" };
@@ -88,6 +88,7 @@ impl Engine {
         command.args(&words[1..]).current_dir(folder);
         command.env_clear().env("LC_ALL", "C").env("TMPDIR", folder);
         command.envs(env::var_os("PATH").map(|path| ("PATH", path)));
+        command.envs(task.node.map(|name| (NODE_VARIABLE, name)));
         if let Some(name) = invocation.file {
             command.envs(FILE_VARIABLES.map(|variable| (variable, name)));
         }

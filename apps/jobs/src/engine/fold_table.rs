@@ -16,12 +16,15 @@ use super::{
     partitions::{PartitionWriter, partition_of},
     scan::{CHUNK, take_lowest},
     sort::{BATCH, Item, in_order, touch},
+    tallies,
     word_cache::{Displaced, WordCache},
 };
 use crate::fold::{Decimal, Partial};
 
 /// The bytes before each key: its count (8), its length (4), and its first partial's index (4).
 const HEADER: usize = 16;
+/// Stands in place of the first partial's index for a [tally](tallies), which has none.
+const TALLY: u32 = u32::MAX;
 
 /// A key's place in the hash table.
 #[derive(Clone, Copy, Default)]
@@ -78,6 +81,15 @@ impl FoldTable {
     pub(super) fn add(&mut self, key: &[u8], values: &[Option<Decimal>]) -> Result<()> {
         let start = self.increase(self.hash(key), key, 1, values.len());
         if values.is_empty() { Ok(()) } else { self.fold(start, values) }
+    }
+
+    pub(super) fn add_tally(&mut self, tally: &[u8]) {
+        let start = self.increase(self.hash(tally), tally, 1, 0);
+        self.entries[start - 4..start].copy_from_slice(&TALLY.to_le_bytes());
+    }
+
+    fn is_tally(&self, start: usize) -> bool {
+        self.first_partial(start) == TALLY as usize
     }
 
     /// Counts up to [`BATCH`] words of a block.
@@ -150,7 +162,7 @@ impl FoldTable {
         check_width(&mut self.width, values.len())?;
         let first = self.first_partial(start);
         for (partial, value) in self.partials[first..].iter_mut().zip(values) {
-            partial.add(*value)?;
+            partial.add(*value);
         }
         Ok(())
     }
@@ -208,14 +220,18 @@ impl FoldTable {
         let mut start = HEADER;
         while start < self.entries.len() {
             let key = key_at(&self.entries, start);
-            let partition = partition_of(key, self.partitions);
+            let owner = if self.is_tally(start) { tallies::key_of(key) } else { key };
+            let partition = partition_of(owner, self.partitions);
             items.push(Item::new(partition, &self.entries, start..start + key.len() + 1));
             start += key.len() + 1 + HEADER;
         }
         let mut line = Vec::new();
         in_order(&self.entries, &mut items, |partition, item| {
             let start = item.start as usize;
-            let partials = &self.partials[self.first_partial(start)..][..self.width.unwrap_or(0)];
+            let partials = match self.is_tally(start) {
+                true => &[],
+                false => &self.partials[self.first_partial(start)..][..self.width.unwrap_or(0)],
+            };
             line.clear();
             line.extend_from_slice(item.line(&self.entries));
             push_state(&mut line, self.count(start), partials)?;

@@ -5,10 +5,15 @@
 
 use std::io::Write as _;
 
-use super::{Result, excerpt, merging::Merger, runs::malformed};
+use super::{
+    Result, excerpt,
+    merging::Merger,
+    runs::malformed,
+    tallies::{self, Spread},
+};
 use crate::{
-    fold::{FoldError, Partial},
-    program::{Fold, MAX_COLUMNS, Map, Program, TaskError},
+    fold::{Decimal, Fold, FoldError, Partial, is_missing},
+    program::{MAX_COLUMNS, Map, Program, TaskError},
 };
 
 impl From<FoldError> for TaskError {
@@ -17,17 +22,43 @@ impl From<FoldError> for TaskError {
     }
 }
 
-/// Returns the number of fields in a fold's key.
-pub(super) fn key_fields(program: &Program) -> usize {
-    match &program.map {
-        Map::Columns(columns) => columns.by.len(),
-        _ => program.key_fields.into(),
-    }
+/// What a program's folds need of each value. A count needs nothing.
+#[derive(Clone, Copy)]
+pub(super) struct Needs {
+    pub(super) numbers: bool,
+    /// Whether numbers are [tallied](tallies), for percentiles.
+    pub(super) ranks: bool,
+    /// Whether texts are tallied, for a distinct count.
+    pub(super) texts: bool,
 }
 
-/// Whether a program folds values, and doesn't only count.
-pub(super) fn needs_numbers(program: &Program) -> bool {
-    program.folds().is_some_and(|folds| folds != [Fold::Count])
+impl Needs {
+    pub(super) fn of(program: &Program) -> Self {
+        let folds = program.reading_folds();
+        Self {
+            numbers: folds.iter().any(|fold| !matches!(fold, Fold::Count | Fold::Distinct)),
+            ranks: folds.iter().any(|fold| fold.is_percentile()),
+            texts: folds.contains(&Fold::Distinct),
+        }
+    }
+
+    pub(super) const fn values(self) -> bool {
+        self.numbers || self.texts
+    }
+
+    const fn tallies(self) -> bool {
+        self.ranks || self.texts
+    }
+
+    /// Returns what is folded for a cell. Of a text, that is only whether it is missing.
+    #[inline]
+    pub(super) fn value<E>(
+        self,
+        cell: &[u8],
+        parse: impl FnOnce(&[u8]) -> Result<Option<Decimal>, E>,
+    ) -> Result<Option<Decimal>, E> {
+        if self.numbers { parse(cell) } else { Ok((!is_missing(cell)).then(Decimal::default)) }
+    }
 }
 
 /// Checks that all lines have as many values as the first.
@@ -63,13 +94,16 @@ pub(super) fn push_state(line: &mut Vec<u8>, count: u64, partials: &[Partial]) -
 }
 
 /// The folds of one key over several sorted runs.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Group {
     /// The key with its tab. The rest of an output line is appended to it.
     line: Vec<u8>,
     count: u64,
     partials: Vec<Partial>,
     width: Option<usize>,
+    is_tally: bool,
+    /// For each column, once a reduce reads the tallies.
+    spreads: Vec<Spread>,
 }
 
 impl Group {
@@ -79,14 +113,45 @@ impl Group {
             Map::Columns(columns) => columns.values.len(),
             _ => 1,
         };
-        Self { partials: vec![Partial::default(); width], ..Self::default() }
+        Self { partials: vec![Partial::default(); width], ..Self::default() }.with_spreads(program)
     }
 
-    /// Merges the lines of each key, and passes them on.
-    pub(super) fn for_each(
+    fn with_spreads(mut self, program: &Program) -> Self {
+        let spread = |partial| Spread::new(program.reading_folds(), partial);
+        self.spreads = self.partials.iter().map(spread).collect();
+        self
+    }
+
+    /// Passes on each key, once its tallies are read too.
+    pub(super) fn for_each_key(
+        program: &Program,
         lines: &mut Merger,
         mut each: impl FnMut(&mut Self) -> Result<()>,
     ) -> Result<()> {
+        if !Needs::of(program).tallies() {
+            return Self::for_each(program, lines, each);
+        }
+        let mut open = None::<Self>;
+        Self::for_each(program, lines, |group| {
+            if !group.is_tally {
+                let finished = open.replace(group.clone().with_spreads(program));
+                return finished.map_or(Ok(()), |mut key| each(&mut key));
+            }
+            let key = open.as_mut().filter(|key| group.line.starts_with(&key.line));
+            let key = key.ok_or_else(|| malformed(excerpt(&group.line)))?;
+            Spread::add(&mut key.spreads, &group.line[key.line.len()..], group.count)
+        })?;
+        open.map_or(Ok(()), |mut key| each(&mut key))
+    }
+
+    /// Merges the lines of each key and of each tally, and passes them on.
+    pub(super) fn for_each(
+        program: &Program,
+        lines: &mut Merger,
+        mut each: impl FnMut(&mut Self) -> Result<()>,
+    ) -> Result<()> {
+        let has_tallies = Needs::of(program).tallies();
+        let tabs = program.fields_in_key().max(1);
         let mut group = Self::default();
         while let Some(line) = lines.next()? {
             if group.line.is_empty() {
@@ -94,11 +159,14 @@ impl Group {
                 group
                     .line
                     .extend_from_slice(&line[..=tab.ok_or_else(|| malformed(excerpt(line)))?]);
+                group.is_tally = has_tallies && memchr::memchr_iter(b'\t', line).count() > tabs;
             }
             group.merge(&line[group.line.len()..]).map_err(|error| {
                 error.at(format!("key {}", excerpt(group.line.trim_ascii_end())))
             })?;
-            if !lines.continues(&group.line) {
+            let is_tally = |next: &[u8]| next.get(group.line.len()) == Some(&tallies::MARK);
+            if !lines.continues(&group.line) || (has_tallies && lines.peek().is_some_and(is_tally))
+            {
                 each(&mut group)?;
                 group.line.clear();
                 group.partials.clear();
@@ -119,12 +187,12 @@ impl Group {
         for field in fields {
             let partial = Partial::parse(field).ok_or_else(invalid)?;
             match self.partials.get_mut(width) {
-                Some(merged) => merged.merge(&partial)?,
+                Some(merged) => merged.merge(&partial),
                 None => self.partials.push(partial),
             }
             width += 1;
         }
-        check_width(&mut self.width, width)
+        if self.is_tally { Ok(()) } else { check_width(&mut self.width, width) }
     }
 
     /// Returns the key's line in a map's output.
@@ -144,8 +212,8 @@ impl Group {
                 self.line.push(b'\t');
                 continue;
             }
-            for partial in &self.partials {
-                match partial.result(*fold) {
+            for (column, partial) in self.partials.iter().enumerate() {
+                match partial.result(*fold).or_else(|| self.spreads.get(column)?.result(*fold)) {
                     Some(number) => write!(self.line, "{number}\t")?,
                     None => self.line.extend(b"NA\t"),
                 }

@@ -7,7 +7,11 @@ use super::{
     command::parse_counter,
     partitions::{PartitionWriter, first_difference, write_lines},
 };
-use crate::program::{Columns, Fold, Map, Program, Reduce};
+use crate::{
+    condition::Condition,
+    fold::Fold,
+    program::{BadLines, Columns, Map, Program, Reduce},
+};
 
 impl ReadAt for Vec<u8> {
     fn size(&self) -> u64 {
@@ -22,7 +26,12 @@ impl ReadAt for Vec<u8> {
 
 fn with_each_task(mut run: impl FnMut(&Engine, &Task)) {
     let columns = Map::Columns(Columns::new(vec!["k".into()], vec!["v".into()]));
+    let mut query = Program::new(columns.clone(), Some(Reduce::Fold(vec![Fold::Sum])));
+    query.query.bad_lines = BadLines::Skip;
+    query.query.conditions.extend("v>1".parse::<Condition>());
+    query.query.top = Some(2);
     let programs = [
+        query,
         Program::new(Map::Lines, None),
         Program::new(Map::Words, Some(Reduce::Fold(vec![Fold::Count]))),
         Program::new(columns, Some(Reduce::Fold(Fold::ALL.into()))),

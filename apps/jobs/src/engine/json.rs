@@ -33,11 +33,6 @@ pub(crate) fn text(json: &str) -> Cow<'_, str> {
     }
 }
 
-/// Strips a byte-order mark, with which Windows programs start a file.
-pub(super) fn without_mark(line: &[u8]) -> &[u8] {
-    line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line)
-}
-
 /// A field's name, which is copied only if it has escapes.
 #[derive(Deserialize)]
 struct Name<'a>(#[serde(borrow)] Cow<'a, str>);

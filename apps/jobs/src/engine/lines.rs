@@ -1,17 +1,12 @@
 //! Reads and writes lines of bytes. A last line without a line feed gets one.
 
-use std::{
-    io::{self, BufWriter, Read, Write},
-    ops::Range,
-};
+use std::io::{self, BufWriter, Write};
 
-use memchr::{memchr, memchr_iter, memrchr};
+pub(super) use aether_tables::scan::{LineReader, MAX_LINE_BYTES, count_lines};
+use memchr::memchr;
 
-use super::{BUFFER_BYTES, Result};
+use super::BUFFER_BYTES;
 use crate::program::TaskError;
-
-/// The maximum length of a line, or of a row of CSV.
-pub(super) const MAX_LINE_BYTES: usize = 128 << 20;
 
 pub(super) fn too_long(limit: usize) -> TaskError {
     TaskError::permanent(format!(
@@ -24,85 +19,14 @@ pub(super) fn key_of(line: &[u8]) -> &[u8] {
     &line[..memchr(b'\t', line).unwrap_or(line.len())]
 }
 
-pub(super) fn count_lines(bytes: &[u8]) -> u64 {
-    memchr_iter(b'\n', bytes).count() as u64
-}
-
-/// Lends out the lines of a stream, one by one or in blocks.
-pub(super) struct LineReader<R> {
-    from: R,
-    buffer: Vec<u8>,
-    /// The current line in the buffer.
-    line: Range<usize>,
-    /// The bytes in the buffer that haven't been used.
-    rest: Range<usize>,
-}
-
-impl<R: Read> LineReader<R> {
-    pub(super) const fn new(from: R) -> Self {
-        Self { from, buffer: Vec::new(), line: 0..0, rest: 0..0 }
-    }
-
-    /// Adds to the unused bytes. Returns `false` at the end.
-    fn fill(&mut self) -> Result<bool> {
-        let kept = self.rest.len();
-        if kept > MAX_LINE_BYTES {
-            return Err(too_long(MAX_LINE_BYTES));
+/// Appends a cell as one field of a line.
+#[inline]
+pub(super) fn push_escaped(line: &mut Vec<u8>, cell: &[u8]) {
+    for byte in cell {
+        match byte {
+            b'\t' | b'\n' | b'\r' | b'\\' => line.extend(byte.escape_ascii()),
+            _ => line.push(*byte),
         }
-        self.buffer.copy_within(self.rest.clone(), 0);
-        if kept == self.buffer.len() {
-            let size = (2 * kept).clamp(BUFFER_BYTES, MAX_LINE_BYTES + 1);
-            let mut larger = vec![0; size];
-            larger[..kept].copy_from_slice(&self.buffer);
-            self.buffer = larger;
-        }
-        let mut end = kept;
-        while end < self.buffer.len() {
-            match self.from.read(&mut self.buffer[end..]) {
-                Ok(0) => break,
-                Ok(count) => end += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        if (1..self.buffer.len()).contains(&end) && self.buffer[end - 1] != b'\n' {
-            self.buffer[end] = b'\n';
-            end += 1;
-        }
-        self.rest = 0..end;
-        Ok(end > kept)
-    }
-
-    /// Moves to the next line. Returns `false` at the end.
-    #[inline]
-    pub(super) fn advance(&mut self) -> Result<bool> {
-        loop {
-            if let Some(length) = memchr(b'\n', &self.buffer[self.rest.clone()]) {
-                self.line = self.rest.start..self.rest.start + length;
-                self.rest.start += length + 1;
-                return Ok(true);
-            }
-            if !self.fill()? {
-                return Ok(false);
-            }
-        }
-    }
-
-    /// Returns the current line, without its line feed.
-    #[inline]
-    pub(super) fn line(&self) -> &[u8] {
-        &self.buffer[self.line.clone()]
-    }
-
-    /// Passes blocks of whole lines to `each`, which returns how many bytes it has used. The others
-    /// start the next block. Returns whether all bytes were used in the end.
-    pub(super) fn blocks(mut self, mut each: impl FnMut(&[u8]) -> Result<usize>) -> Result<bool> {
-        while self.fill()? {
-            if let Some(last) = memrchr(b'\n', &self.buffer[..self.rest.end]) {
-                self.rest.start = each(&self.buffer[..=last])?;
-            }
-        }
-        Ok(self.rest.is_empty())
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
     Engine, MapInput, Report, Result, SourceFile, Task, merging::as_outputs, scratch::ScratchFile,
     split,
 };
-use crate::program::{Counters, Layout};
+use crate::program::{Counters, Layout, TaskError};
 
 /// How many tasks a job has, and how many have finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub struct Output {
     pub counters: Counters,
     /// The last 2 KiB of warnings, and of what commands wrote to stderr.
     pub stderr: String,
+    /// What the maps assumed about the input, and what they set aside.
+    pub notes: Vec<String>,
     files: Vec<ScratchFile>,
     layout: Layout,
 }
@@ -88,6 +90,9 @@ impl Engine {
             |index, out| self.map(task, MapInput::Files(&splits[index as usize], &locate), out),
             |maps_done| progress(Progress { maps, maps_done, reduces, reduces_done: 0 }),
         )?;
+        if let Some(why) = pool.total.findings.contradiction(task.program) {
+            return Err(TaskError::permanent(why));
+        }
         if is_partitioned {
             files = pool.run(
                 reduces,
@@ -95,8 +100,9 @@ impl Engine {
                 |reduces_done| progress(Progress { maps, maps_done: maps, reduces, reduces_done }),
             )?;
         }
-        let Report { counters, stderr, .. } = pool.total;
-        Ok(Output { counters, stderr, files, layout: Layout::of(task.program) })
+        let Report { counters, stderr, findings, .. } = pool.total;
+        let notes = findings.notes(task.program);
+        Ok(Output { counters, stderr, notes, files, layout: Layout::of(task.program) })
     }
 }
 
@@ -138,6 +144,7 @@ impl Pool<'_> {
                 let (index, file, report) = outcome.inspect_err(|_| self.task.cancel.cancel())?;
                 report.counters.iter().for_each(|(name, amount)| self.total.count(name, *amount));
                 self.total.log(&report.stderr);
+                self.total.findings.merge(&report.findings);
                 files.insert(index, file);
                 progress(files.len() as u32);
             }

@@ -8,18 +8,20 @@ use std::{
 use regex::bytes::Regex;
 
 use super::{
-    BUFFER_BYTES, Engine, MapInput, Report, Result, Split, Task,
-    columns::Selector,
+    BUFFER_BYTES, Engine, MapInput, Report, Result, Split, Task, columns,
     command::{FILE_VARIABLES, Invocation},
     lines::{LineReader, LineWriter, MAX_LINE_BYTES, count_lines},
     partitions::write_lines,
     piece::{MAX_HEADER_BYTES, Piece, read_start},
     repeat::Recipe,
-    rows, scan,
+    scan,
     scratch::ScratchWriter,
-    sink::{Sink, Sorter},
+    sink::{Labelled, Sink, Sorter},
 };
 use crate::program::{Format, Function, Map, TaskError};
+
+const SHARED_HEADER: &str = "assumed --format csv: each run of the command gets this header once; \
+                             pass --format text if it is data";
 
 impl Engine {
     /// Runs the map on one split. With a reduce, the output is sorted partitions and an index;
@@ -63,6 +65,9 @@ impl Engine {
             regex: None,
         };
         let outcome = mapper.run(input, out);
+        if let Some(node) = task.node {
+            mapper.report.findings.place_on(node);
+        }
         mapper.report.conclude(outcome)
     }
 }
@@ -122,7 +127,16 @@ impl Mapper<'_> {
         combined.finish(out, &mut self.report)
     }
 
-    fn read(&mut self, mut input: MapInput, sink: &mut impl Sink) -> Result<()> {
+    fn read(&mut self, input: MapInput, sink: &mut impl Sink) -> Result<()> {
+        match self.task.node_in_key()? {
+            Some(node) if !matches!(self.task.program.map, Map::Columns(_)) => {
+                self.read_pieces(input, &mut Labelled::new(node, sink))
+            }
+            _ => self.read_pieces(input, sink),
+        }
+    }
+
+    fn read_pieces(&mut self, mut input: MapInput, sink: &mut impl Sink) -> Result<()> {
         for piece in &self.split.pieces {
             let (bytes, path) = input.open(piece).map_err(|error| error.at(piece))?;
             let mut text = piece.decode(bytes, self.task.cancel)?;
@@ -130,12 +144,18 @@ impl Mapper<'_> {
             if let Map::Command(command) = &self.task.program.map {
                 let title = piece.table.as_ref().map_or(0, |table| table.header.start as usize);
                 let header = top.get(title..).unwrap_or_default();
-                if self.stdin.as_ref().is_some_and(|stdin| stdin.header != header) {
+                if self.stdin.as_ref().is_some_and(|stdin| piece.is_alone || stdin.header != header)
+                {
                     self.run_command(None, sink)?;
+                }
+                let is_shared = self.stdin.is_some() || piece.range.start > 0;
+                if is_shared && !header.is_empty() && self.task.program.format.is_none() {
+                    self.report.findings.note(&piece.name, Some(count_lines(&top)), SHARED_HEADER);
                 }
                 self.collect(piece, &path, top.len(), header, text)
                     .map_err(|error| error.at(piece))?;
                 if self.task.program.is_per_file
+                    || piece.is_alone
                     || piece.format == Format::Whole
                     || FILE_VARIABLES.iter().any(|variable| command.contains(variable))
                 {
@@ -144,15 +164,12 @@ impl Mapper<'_> {
                 continue;
             }
             let mut lines = 0;
-            self.map_piece(piece, text, &mut lines, sink).map_err(|error| {
-                match piece.range.start {
-                    0 => {
-                        error.at(format!("{}, line {}", piece.name, count_lines(&top) + lines + 1))
-                    }
-                    start => {
-                        error.at(format!("{}, line {} after byte {start}", piece.name, lines + 1))
-                    }
-                }
+            self.map_piece(piece, &top, text, &mut lines, sink).map_err(|error| {
+                let Piece { name, range, .. } = piece;
+                error.at(match piece.first_line(&top) {
+                    Some(first) => format!("{name}, line {}", first + lines),
+                    None => format!("{name}, line {} after byte {}", lines + 1, range.start),
+                })
             })?;
             self.report.count("input lines", lines);
         }
@@ -162,6 +179,9 @@ impl Mapper<'_> {
     /// Reports what is left out of a piece, and reads up to the end of its header.
     fn start_piece(&mut self, piece: &Piece, text: impl Read) -> Result<Vec<u8>> {
         self.report.count("input bytes", piece.len());
+        if let Some(note) = &piece.note {
+            self.report.findings.note(&piece.name, None, note);
+        }
         if piece.is_unfinished {
             self.report.count("unfinished lines", 1);
             self.report.log(&format!(
@@ -180,6 +200,7 @@ impl Mapper<'_> {
     fn map_piece(
         &mut self,
         piece: &Piece,
+        top: &[u8],
         text: impl Read,
         lines: &mut u64,
         sink: &mut impl Sink,
@@ -192,7 +213,7 @@ impl Mapper<'_> {
                     *lines += count_lines(block);
                     Ok(block.len())
                 };
-                LineReader::new(text).blocks(words).map(drop)
+                LineReader::new(text).blocks(words)
             }
             Map::Grep(pattern) => {
                 let regex = match &self.regex {
@@ -205,12 +226,8 @@ impl Mapper<'_> {
                     |line| if regex.is_match(line) { sink.line(line) } else { Ok(()) },
                 )
             }
-            Map::Columns(columns) => {
-                let mut selector = Selector::new(self.task.program, columns, sink);
-                match &piece.table {
-                    Some(table) => selector.csv(text, piece, table, lines, &mut self.report),
-                    None => selector.json_lines(text, lines, &mut self.report),
-                }
+            Map::Columns(_) => {
+                columns::map(self.task, piece, top, text, lines, sink, &mut self.report)
             }
             Map::Function(name) => self.call_function(name, piece, text, lines, sink),
         }
@@ -227,7 +244,12 @@ impl Mapper<'_> {
         let mut emit = |line: &[u8]| sink.line(line);
         let mut map = self.engine.functions.start_map(name, &piece.name, &mut emit)?;
         match (&piece.table, piece.format) {
-            (Some(table), _) => rows::read(text, table.separator, lines, |row| map(row.bytes())),
+            (Some(table), _) => table.dialect().read(text, |row| {
+                row.flaw()
+                    .map_or_else(|| map(row.bytes()), |flaw| Err(TaskError::permanent(flaw)))?;
+                *lines += row.lines();
+                Ok(())
+            }),
             (None, Format::Whole) if piece.len() > MAX_LINE_BYTES as u64 => {
                 Err(TaskError::permanent(format!(
                     "file too large for a function: the limit is {MAX_LINE_BYTES} bytes"
@@ -276,7 +298,7 @@ impl Mapper<'_> {
         self.engine
             .run_command(self.task, &invocation, &mut self.report, &mut |line| sink.line(line))
             .map_err(|error| TaskError {
-                repeat: stdin.recipe.line(&invocation, self.task.files),
+                repeat: stdin.recipe.line(&invocation, self.task),
                 ..error
             })
     }

@@ -8,6 +8,7 @@ use std::{
     path::Path,
 };
 
+use aether_tables::{Dialect, Encoding, Form, Hints, Quoting};
 use flate2::read::MultiGzDecoder;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,7 +19,7 @@ use crate::program::{Format, TaskError};
 /// The number of leading bytes by which a file is recognized.
 pub(super) const FINGERPRINT_BYTES: u64 = 4096;
 /// A table's header must end within this number of bytes.
-pub(super) const MAX_HEADER_BYTES: u64 = 256 << 10;
+pub(super) const MAX_HEADER_BYTES: u64 = aether_tables::SAMPLE_BYTES as u64;
 
 /// A range of a file. Its bytes are the file's up to the end of its header, and then the range's,
 /// so each piece reads like a whole file.
@@ -32,11 +33,18 @@ pub(super) struct Piece {
     #[n(3)] pub(super) fingerprint: u64,
     #[n(4)] pub(super) format: Format,
     #[n(5)] pub(super) compression: Option<Compression>,
-    /// Whether the text is in UTF-16, or ends its lines with carriage returns.
+    /// Whether the text isn't UTF-8, or ends its lines with carriage returns.
     #[n(6)] pub(super) needs_decoder: bool,
     #[n(7)] pub(super) table: Option<Table>,
     /// Whether a line that is still being written follows the range, and is left out.
     #[n(8)] pub(super) is_unfinished: bool,
+    #[n(9)] pub(super) encoding: Option<Encoding>,
+    /// The number of lines between the header and the range, if they were counted.
+    #[n(10)] pub(super) lines_before: Option<u64>,
+    /// Whether a command gets the file uncut and on its own, since it may have a header.
+    #[cbor(n(11), default)] pub(super) is_alone: bool,
+    /// What was assumed about the file. Only its first piece has this.
+    #[n(12)] pub(super) note: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -47,7 +55,7 @@ pub(super) enum Compression {
     #[n(1)] Zstd,
 }
 
-/// The [layout](aether_tables::Layout) of a CSV file, which is detected once for all its pieces.
+/// The [`Form`] of a CSV file, which is detected once for all its pieces.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub(super) struct Table {
@@ -56,9 +64,26 @@ pub(super) struct Table {
     #[n(1)] pub(super) header: Range<u64>,
     #[n(2)] pub(super) title_rows: u64,
     #[n(3)] pub(super) width: usize,
-    /// The indices of the key's columns, and then those of the values.
+    /// The indices of the wanted columns.
     #[n(4)] pub(super) columns: Vec<usize>,
     #[n(5)] pub(super) decimal: Option<char>,
+    #[cbor(n(6), default)] pub(super) quoting: Quoting,
+    #[cbor(n(7), default)] pub(super) ends_at_cr: bool,
+    /// Whether the mark is open, and a column that isn't read has a decimal comma.
+    #[cbor(n(8), default)] pub(super) doubts_point: bool,
+}
+
+impl Table {
+    pub(super) const fn dialect(&self) -> Dialect {
+        let mut dialect = Dialect::new(self.separator, self.quoting);
+        dialect.ends_at_cr = self.ends_at_cr;
+        dialect
+    }
+
+    /// Returns the form, given the text up to the end of the header.
+    pub(super) fn form(&self, top: &[u8], hints: &Hints) -> Form {
+        Form::new(top, self.dialect(), self.header.start as usize..top.len(), hints)
+    }
 }
 
 pub(super) fn read_start(from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
@@ -80,7 +105,24 @@ impl Piece {
             needs_decoder: false,
             table: None,
             is_unfinished: false,
+            encoding: None,
+            lines_before: None,
+            is_alone: false,
+            note: None,
         }
+    }
+
+    /// Whether a worker of the first release would misread the piece.
+    pub(super) fn is_new(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| {
+            table.quoting != Quoting::Double || table.ends_at_cr || table.doubts_point
+        })
+    }
+
+    /// Returns the number of the first line below the `top`, if it is known.
+    pub(super) fn first_line(&self, top: &[u8]) -> Option<u64> {
+        let before = self.lines_before.or((self.range.start == 0).then_some(0))?;
+        before.checked_add(super::lines::count_lines(top) + 1).filter(|line| *line < 1 << 62)
     }
 
     pub(super) fn is_whole_file(&self) -> bool {
@@ -127,7 +169,7 @@ impl Piece {
             Some(Compression::Zstd) => Box::new(zstd::Decoder::new(bytes)?),
         };
         if self.needs_decoder {
-            text = Box::new(aether_tables::Decoder::new(text, None));
+            text = Box::new(aether_tables::Decoder::new(text, self.encoding));
         }
         Ok(Decoded { text, cancel })
     }

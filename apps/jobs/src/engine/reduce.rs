@@ -5,18 +5,22 @@ use std::io::Write;
 use super::{
     Engine, ReadAt, Report, Result, Task,
     command::Invocation,
-    folding::{Group, key_fields},
+    folding::Group,
     lines::LineWriter,
     merging::open_runs,
     partitions::{PartitionWriter, Run, partition_of},
     sink::Sink as _,
+    top::Top,
 };
-use crate::program::{Fold, Reduce, TaskError};
+use crate::{
+    fold::Fold,
+    program::{Reduce, TaskError},
+};
 
 impl Engine {
     /// Runs the reduce on one partition. Of each map's output, it reads only the index and that
     /// partition, and checks their form, their order and the number of lines. The output is text,
-    /// except that a fold's is like that of a map with one partition.
+    /// except that a fold's, unless it is cut to the top, is like that of a map with one partition.
     ///
     /// # Errors
     /// An output is malformed, the reduce or the disk fails, or the task is cancelled. Discard what
@@ -82,7 +86,19 @@ impl Engine {
         out: &mut dyn Write,
         report: &mut Report,
     ) -> Result<()> {
-        let has_key = key_fields(task.program) > 0;
+        let key_fields = task.program.fields_in_key();
+        let has_key = key_fields > 0;
+        if let Some(limit) = task.program.query.top {
+            let mut top = Top::new(limit, key_fields);
+            let offer = |group: &mut Group| top.offer(group.result(folds, has_key)?);
+            self.merge_runs(runs, task.cancel, |merged| {
+                Group::for_each_key(task.program, merged, offer)
+            })?;
+            let mut out = LineWriter::new(out);
+            top.into_lines().try_for_each(|line| out.write(&line))?;
+            report.count("output lines", out.finish()?);
+            return Ok(());
+        }
         let mut out = PartitionWriter::new(out, 1);
         let mut lines = 0;
         let mut bytes = 0;
@@ -95,7 +111,7 @@ impl Engine {
         let has_totals = !has_key && partition == partition_of(b"", task.program.reducers);
         self.merge_runs(runs, task.cancel, |merged| match merged.peek() {
             None if has_totals => write(&mut Group::empty(task.program)),
-            _ => Group::for_each(merged, write),
+            _ => Group::for_each_key(task.program, merged, write),
         })?;
         report.count("output lines", lines);
         report.text_bytes = Some(bytes);

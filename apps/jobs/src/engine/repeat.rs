@@ -3,10 +3,11 @@
 use std::{fmt::Write as _, path::Path};
 
 use super::{
-    SourceFile,
+    Task,
     command::{FILE_VARIABLES, Invocation},
     piece::{Compression, Piece},
 };
+use crate::program::query::NODE_VARIABLE;
 
 /// Shell commands that print a command's stdin.
 #[derive(Default)]
@@ -53,13 +54,15 @@ impl Recipe {
     }
 
     /// Returns the line. It expects the files given by `--with` under their names.
-    pub(super) fn line(&self, invocation: &Invocation, with: &[SourceFile]) -> Option<String> {
+    pub(super) fn line(&self, invocation: &Invocation, task: &Task) -> Option<String> {
+        let with = task.files;
         let mut line = format!("(d=$(mktemp -d); {{ {}; }} >\"$d.in\"; ", self.steps.join("; "));
         if !with.is_empty() {
             let names: Vec<String> = with.iter().map(|file| quote_path(&file.name)).collect();
             let _ = write!(line, "install {} \"$d\"; ", names.join(" "));
         }
         line.push_str("cd \"$d\" && env -i PATH=\"$PATH\" LC_ALL=C TMPDIR=\"$d\" ");
+        line.extend(task.node.map(|name| format!("{NODE_VARIABLE}={} ", quote(name))));
         if let Some(name) = invocation.file {
             line.extend(FILE_VARIABLES.map(|variable| format!("{variable}={} ", quote(name))));
         }

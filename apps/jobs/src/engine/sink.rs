@@ -7,15 +7,16 @@ use memchr::memchr_iter;
 use super::{
     Engine, Report, Result, Task, excerpt,
     fold_table::FoldTable,
-    folding::{Group, key_fields, needs_numbers},
+    folding::{Group, Needs},
     lines::LineWriter,
     merging::{as_outputs, open_runs},
     partitions::PartitionWriter,
     scratch::ScratchFile,
     sort::SortBuffer,
+    tallies,
 };
 use crate::{
-    fold::Decimal,
+    fold::{Decimal, is_missing},
     program::{MAX_COLUMNS, Reduce, TaskError},
 };
 
@@ -24,10 +25,13 @@ pub(super) trait Sink {
     fn line(&mut self, line: &[u8]) -> Result<()>;
 
     /// Takes a line that is already divided. There are values only if the program
-    /// [needs numbers](needs_numbers).
+    /// [needs](Needs) them.
     fn record(&mut self, key: &[u8], _values: &[Option<Decimal>]) -> Result<()> {
         self.line(key)
     }
+
+    /// Takes a value's text for a distinct count, before its record.
+    fn distinct(&mut self, _key: &[u8], _column: usize, _text: &[u8]) {}
 
     /// Takes a [batch](super::sort::BATCH) of lines without tabs, by their places in a block.
     fn words(&mut self, block: &[u8], words: &[[u32; 2]]) -> Result<()> {
@@ -45,6 +49,27 @@ impl Sink for LineWriter<'_> {
     }
 }
 
+/// Puts a field before each line.
+pub(super) struct Labelled<'a> {
+    sink: &'a mut dyn Sink,
+    line: Vec<u8>,
+    label_length: usize,
+}
+
+impl<'a> Labelled<'a> {
+    pub(super) fn new(label: &str, sink: &'a mut dyn Sink) -> Self {
+        Self { sink, line: format!("{label}\t").into_bytes(), label_length: label.len() + 1 }
+    }
+}
+
+impl Sink for Labelled<'_> {
+    fn line(&mut self, line: &[u8]) -> Result<()> {
+        self.line.truncate(self.label_length);
+        self.line.extend_from_slice(line);
+        self.sink.line(&self.line)
+    }
+}
+
 enum Buffer {
     Lines(SortBuffer),
     Folds(FoldTable),
@@ -59,6 +84,9 @@ pub(super) struct Sorter<'a> {
     spills: Vec<ScratchFile>,
     /// The values of the current line, kept for their allocation.
     values: Vec<Option<Decimal>>,
+    /// Likewise the current tally.
+    tally: Vec<u8>,
+    needs: Needs,
     pub(super) lines: u64,
 }
 
@@ -71,11 +99,21 @@ impl<'a> Sorter<'a> {
             Some(Reduce::Function(_)) => Buffer::Lines(SortBuffer::new(capacity, partitions, true)),
             _ => Buffer::Lines(SortBuffer::new(capacity, partitions, false)),
         };
-        Self { engine, task, partitions, buffer, spills: Vec::new(), values: Vec::new(), lines: 0 }
+        Self {
+            engine,
+            task,
+            partitions,
+            buffer,
+            spills: Vec::new(),
+            values: Vec::new(),
+            tally: Vec::new(),
+            needs: Needs::of(task.program),
+            lines: 0,
+        }
     }
 
     fn fold_line(&mut self, line: &[u8]) -> Result<()> {
-        let fields = key_fields(self.task.program);
+        let fields = self.task.program.fields_in_key();
         let mut key = &line[..0];
         let mut rest = Some(line);
         if fields > 0 {
@@ -86,7 +124,7 @@ impl<'a> Sorter<'a> {
             key = &line[..end];
             rest = line.get(end + 1..);
         }
-        if !needs_numbers(self.task.program) {
+        if !self.needs.values() {
             return self.record(key, &[]);
         }
         let rest =
@@ -97,7 +135,10 @@ impl<'a> Sorter<'a> {
             if values.len() == MAX_COLUMNS {
                 return Err(TaskError::permanent(format!("more than {MAX_COLUMNS} values")));
             }
-            values.push(Decimal::parse(cell)?);
+            if self.needs.texts {
+                self.distinct(key, values.len(), cell.strip_suffix(b"\r").unwrap_or(cell));
+            }
+            values.push(self.needs.value(cell, Decimal::parse)?);
         }
         self.record(key, &values)?;
         self.values = values;
@@ -139,11 +180,27 @@ impl<'a> Sorter<'a> {
         for partition in 0..self.partitions {
             let runs = open_runs(&as_outputs(&self.spills), partition, self.partitions, cancel)?;
             self.engine.merge_runs(&runs, cancel, |lines| match program.folds() {
-                Some(_) => Group::for_each(lines, |group| out.write(partition, group.state()?)),
+                Some(_) => {
+                    Group::for_each(program, lines, |group| out.write(partition, group.state()?))
+                }
                 None => lines.for_each(|line| out.write(partition, line)),
             })?;
         }
         out.finish()
+    }
+}
+
+fn tally_numbers(
+    table: &mut FoldTable,
+    tally: &mut Vec<u8>,
+    key: &[u8],
+    values: &[Option<Decimal>],
+) {
+    for (column, value) in values.iter().enumerate() {
+        if let Some(number) = value {
+            tallies::of_number(tally, key, column, *number);
+            table.add_tally(tally);
+        }
     }
 }
 
@@ -157,6 +214,15 @@ impl Sink for Sorter<'_> {
         }
     }
 
+    fn distinct(&mut self, key: &[u8], column: usize, text: &[u8]) {
+        if let Buffer::Folds(table) = &mut self.buffer
+            && !is_missing(text)
+        {
+            tallies::of_text(&mut self.tally, key, column, text);
+            table.add_tally(&self.tally);
+        }
+    }
+
     #[inline]
     fn record(&mut self, key: &[u8], values: &[Option<Decimal>]) -> Result<()> {
         self.lines += 1;
@@ -167,6 +233,9 @@ impl Sink for Sorter<'_> {
             }
             Buffer::Folds(table) => {
                 table.add(key, values)?;
+                if self.needs.ranks {
+                    tally_numbers(table, &mut self.tally, key, values);
+                }
                 table.memory() > self.engine.memory()
             }
         };

@@ -1,4 +1,4 @@
-//! Detects each file's format, cuts large files, and packs small ones together.
+//! Cuts large files, and packs small ones together.
 
 use std::{
     fs::File,
@@ -6,14 +6,13 @@ use std::{
     time::Duration,
 };
 
-use aether_tables::{Decimal, Layout};
+use aether_tables::{Dialect, Quoting};
 use memchr::memrchr;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    BUFFER_BYTES, CancellationToken, Result, SourceFile, Split, check_cancel, json,
-    piece::{Compression, FINGERPRINT_BYTES, MAX_HEADER_BYTES, Piece, Table, read_start},
-    rows,
+    BUFFER_BYTES, CancellationToken, Result, SourceFile, Split, check_cancel,
+    piece::{Piece, read_start},
+    sniff::Sniffer,
     splits::check_count,
 };
 use crate::program::{Format, Map, Program, TaskError};
@@ -56,6 +55,14 @@ pub fn split(
     Ok(splits)
 }
 
+/// Where rows end in a file.
+struct Borders {
+    /// Ends of rows that are at least a split's size apart, and the lines from the header to each.
+    cuts: Vec<(u64, Option<u64>)>,
+    /// The end of the last row that has its line feed.
+    last: u64,
+}
+
 struct Splitter<'a> {
     program: &'a Program,
     may_grow: bool,
@@ -77,96 +84,62 @@ impl Splitter<'_> {
     fn pieces(&self, source: &SourceFile) -> Result<Vec<Piece>> {
         let file = File::open(&source.path)?;
         let metadata = file.metadata()?;
-        let Some(whole) = self.describe(&file, Piece::text(&source.name, metadata.len()))? else {
+        let sniffer = Sniffer { program: self.program, file: &file, cancel: self.cancel };
+        let Some(mut whole) = sniffer.describe(Piece::text(&source.name, metadata.len()))? else {
             return Ok(Vec::new());
         };
         let is_growing =
             self.may_grow && !metadata.modified()?.elapsed().is_ok_and(|age| age > QUIET);
         let is_opaque =
             whole.format == Format::Whole || whole.compression.is_some() || whole.needs_decoder;
-        if is_opaque || (!is_growing && whole.len() <= self.program.split_size) {
+        if is_opaque || (!is_growing && (whole.is_alone || whole.len() <= self.program.split_size))
+        {
             return Ok(vec![whole]);
         }
         let borders = match &whole.table {
-            Some(table) => self.row_borders(&file, &whole, table)?,
+            Some(table) => self.row_borders(&file, &whole, table.dialect(), table.header.end)?,
+            // Reading all of it costs little beside parsing it, and gives the lines their numbers.
+            None if matches!(self.program.map, Map::Columns(_)) => {
+                self.row_borders(&file, &whole, Dialect::new(b',', Quoting::None), 0)?
+            }
             None => self.line_borders(&file, whole.len())?,
         };
         let end = if is_growing { borders.last } else { whole.len() };
         let mut pieces = Vec::new();
         let mut start = 0;
-        for cut in borders.cuts.into_iter().filter(|cut| *cut < end) {
+        for (cut, lines) in
+            borders.cuts.into_iter().filter(|(cut, _)| *cut < end && !whole.is_alone)
+        {
             pieces.push(Piece { range: start..cut, ..whole.clone() });
             start = cut;
+            whole.lines_before = lines;
+            whole.note = None;
         }
         pieces.push(Piece { range: start..end, is_unfinished: end < whole.len(), ..whole });
         Ok(pieces)
     }
 
-    /// Fills in what a file's name and first bytes tell. Returns `None` if the file is empty.
-    fn describe(&self, mut file: &File, mut piece: Piece) -> Result<Option<Piece>> {
-        let start = read_start(file, FINGERPRINT_BYTES.min(piece.file_size))?;
-        piece.fingerprint = xxh3_64(&start);
-        let format = self.program.format.or_else(|| format_by_name(&piece.name, &self.program.map));
-        if format == Some(Format::Whole) {
-            return Ok(Some(Piece { format: Format::Whole, ..piece }));
-        }
-        piece.compression = compression(&start)?;
-        if format == Some(Format::Text) {
-            return Ok((!start.is_empty()).then_some(piece));
-        }
-        let mut read_text = |piece: &Piece| -> Result<Vec<u8>> {
-            file.rewind()?;
-            Ok(read_start(piece.decode(piece.exactly(file), self.cancel)?, MAX_HEADER_BYTES)?)
-        };
-        let mut text = read_text(&piece)?;
-        piece.needs_decoder = aether_tables::needs_decoder(&text).map_err(TaskError::permanent)?;
-        if piece.needs_decoder {
-            text = read_text(&piece)?;
-        }
-        let first = json::without_mark(&text).trim_ascii_start().first();
-        if first.is_none() && (text.len() as u64) < MAX_HEADER_BYTES {
-            return Ok(None);
-        }
-        piece.format =
-            format.unwrap_or(if first == Some(&b'{') { Format::JsonLines } else { Format::Csv });
-        if piece.format == Format::Csv {
-            piece.table = Some(self.table(&text)?);
-        }
-        Ok(Some(piece))
-    }
-
-    fn table(&self, start: &[u8]) -> Result<Table> {
-        let wanted = match &self.program.map {
-            Map::Columns(columns) => columns,
-            _ => &Default::default(),
-        };
-        let layout = Layout::detect(start, &wanted.names()).map_err(TaskError::permanent)?;
-        if layout.header.end as u64 >= MAX_HEADER_BYTES {
-            return Err(TaskError::permanent(format!(
-                "header too long: the limit is {MAX_HEADER_BYTES} bytes; is a quote never closed?"
-            )));
-        }
-        let proved = layout.decimal(start, &layout.columns[wanted.by.len()..]);
-        let proved = proved.map(|decimal| if decimal == Decimal::Comma { ',' } else { '.' });
-        Ok(Table {
-            separator: layout.separator,
-            header: layout.header.start as u64..layout.header.end as u64,
-            title_rows: layout.title_rows as u64,
-            width: layout.width,
-            columns: layout.columns,
-            decimal: wanted.decimal.or(proved),
-        })
-    }
-
     /// Reads the whole table: only what comes before a line feed tells whether it is in quotes.
-    fn row_borders(&self, mut file: &File, whole: &Piece, table: &Table) -> Result<rows::Borders> {
-        file.seek(SeekFrom::Start(table.header.end))?;
+    fn row_borders(
+        &self,
+        mut file: &File,
+        whole: &Piece,
+        dialect: Dialect,
+        top: u64,
+    ) -> Result<Borders> {
+        file.seek(SeekFrom::Start(top))?;
         let text = whole.decode(file, self.cancel)?;
-        rows::borders(text, table.header.end..whole.len(), table.separator, self.program.split_size)
+        let mut cuts = Vec::new();
+        let last =
+            dialect.cuts(text, whole.len() - top, self.program.split_size, |cut, lines| {
+                cuts.push((top + cut, Some(lines)));
+                check_count(cuts.len())
+            })?;
+        Ok(Borders { cuts, last: top + last })
     }
 
     /// Reads only around the cuts, and at the end.
-    fn line_borders(&self, mut file: &File, size: u64) -> Result<rows::Borders> {
+    fn line_borders(&self, mut file: &File, size: u64) -> Result<Borders> {
         let mut cuts = Vec::new();
         let mut cut = 0;
         while size - cut > self.program.split_size {
@@ -174,50 +147,16 @@ impl Splitter<'_> {
             check_count(cuts.len())?;
             cut = file.seek(SeekFrom::Start(cut + self.program.split_size - 1))?;
             cut += BufReader::new(file.take(size - cut)).skip_until(b'\n')? as u64;
-            cuts.push(cut);
+            cuts.push((cut, None));
         }
         let mut end = size;
         while end > 0 {
             let start = file.seek(SeekFrom::Start(end.saturating_sub(BUFFER_BYTES as u64)))?;
             if let Some(at) = memrchr(b'\n', &read_start(file, end - start)?) {
-                return Ok(rows::Borders { cuts, last: start + at as u64 + 1 });
+                return Ok(Borders { cuts, last: start + at as u64 + 1 });
             }
             end = start;
         }
-        Ok(rows::Borders { cuts, last: 0 })
+        Ok(Borders { cuts, last: 0 })
     }
-}
-
-/// Returns the format in which a map reads a file, or `None` if the contents decide.
-fn format_by_name(name: &str, map: &Map) -> Option<Format> {
-    let name = name.to_ascii_lowercase();
-    let is_suffix = |part: &str| matches!(part, "gz" | "zst") || part.parse::<u32>().is_ok();
-    let extension = name.rsplit('.').find(|part| !is_suffix(part)).unwrap_or_default();
-    match (map, extension) {
-        (Map::Columns(_) | Map::Command(_), "csv") => Some(Format::Csv),
-        (Map::Columns(_), "json" | "jsonl" | "ndjson") => Some(Format::JsonLines),
-        (Map::Columns(_), _) => None,
-        (Map::Command(_), "parquet") => Some(Format::Whole),
-        _ => Some(Format::Text),
-    }
-}
-
-/// Recognizes compressed files, including those that would otherwise be misread as lines.
-fn compression(start: &[u8]) -> Result<Option<Compression>> {
-    let unsupported = match start {
-        [0x1f, 0x8b, ..] => return Ok(Some(Compression::Gzip)),
-        // The second is a skippable frame, with which pzstd starts.
-        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
-            return Ok(Some(Compression::Zstd));
-        }
-        [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => "xz",
-        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] => "bzip2",
-        [0x04, 0x22, 0x4d, 0x18, ..] => "lz4",
-        [b'P', b'K', 3, 4, ..] => "zip or xlsx",
-        _ => return Ok(None),
-    };
-    Err(TaskError::permanent(format!(
-        "can't read {unsupported} files: convert it to text, gzip or zstd, or pass it to a \
-         command with --format whole"
-    )))
 }

@@ -3,7 +3,9 @@
 #[cfg(unix)]
 mod commands;
 mod functions;
+mod guesses;
 mod input;
+mod queries;
 mod shuffle;
 mod tables;
 
@@ -12,7 +14,10 @@ use std::{fs, io};
 use tempfile::TempDir;
 
 use super::*;
-use crate::program::{Columns, Fold, Format, Function, Map, Reduce};
+use crate::{
+    fold::Fold,
+    program::{Columns, Format, Function, Map, Reduce},
+};
 
 /// An engine, a program and input files. Checks in the end that no temporary file is left.
 struct Fixture {
@@ -153,5 +158,5 @@ fn settings_that_are_invalid_or_would_be_ignored_are_refused() {
         let error = program.check().unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
-    assert!("median".parse::<Fold>().unwrap_err().to_string().contains("count, sum"));
+    assert!("middle".parse::<Fold>().unwrap_err().to_string().contains("count, sum"));
 }

@@ -77,6 +77,20 @@ impl Member {
         Err(Error::Forbidden(format!("{action} needs the role writer, but this node is a reader")))
     }
 
+    /// Refuses a job that another member could neither coordinate nor report on.
+    async fn check_releases(&self, job: &Job) -> Result<(), Error> {
+        let revision = job.program.revision();
+        if revision == 0 {
+            return Ok(());
+        }
+        let members = self.coordinator.members()?;
+        self.nodes().await?.iter().try_for_each(|(node, info)| {
+            require(!members.contains(node) || !info.is_up || info.revision >= revision, || {
+                format!("member {node} is too old for this job's flags or folds: upgrade it")
+            })
+        })
+    }
+
     async fn admit(&self, caller: NodeId, job: &Job, key: Key) -> Result<Staff, Error> {
         let Coordinator { node, broker, .. } = &self.coordinator;
         job.check()?;
@@ -102,6 +116,7 @@ impl Member {
                 "{MAX_RUNNING} jobs are running, which is the limit: wait, or cancel one"
             )));
         }
+        self.check_releases(job).await?;
         for _ in 1..ROLL_CALLS {
             if let Ok(staff) = Staff::choose(job, key, &self.nodes().await?) {
                 return Ok(staff);

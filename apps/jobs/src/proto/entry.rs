@@ -8,6 +8,7 @@ use std::{
 use minicbor::{Decode, Encode};
 
 use crate::{
+    findings::Findings,
     ids::{Blob, NodeId, encode},
     job::SignedJob,
     program::{Counters, TaskError},
@@ -107,7 +108,7 @@ pub(crate) enum Outcome {
 }
 
 /// What verification compares.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub(crate) struct Output {
     #[n(0)] pub(crate) blob: Blob,
@@ -116,11 +117,21 @@ pub(crate) struct Output {
     #[n(2)] pub(crate) splits: Option<u32>,
     /// The size as text, if the blob isn't text.
     #[n(3)] pub(crate) text_bytes: Option<u64>,
+    #[n(4)] pub(crate) findings: Option<Box<Findings>>,
+}
+
+/// Workers of the first release report no findings, and still agree with newer ones.
+impl PartialEq for Output {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { blob, counters, splits, text_bytes, findings: _ } = self;
+        (blob, counters, splits, text_bytes)
+            == (&other.blob, &other.counters, &other.splits, &other.text_bytes)
+    }
 }
 
 impl From<Blob> for Output {
     fn from(blob: Blob) -> Self {
-        Self { blob, counters: Counters::new(), splits: None, text_bytes: None }
+        Self { blob, counters: Counters::new(), splits: None, text_bytes: None, findings: None }
     }
 }
 

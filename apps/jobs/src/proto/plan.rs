@@ -78,7 +78,8 @@ impl State {
         if let Some(failure) = &self.failure {
             return Err(End::Failed(Box::new(failure.clone()), None));
         } else if survey.current_phase().is_none() {
-            return Err(End::Succeeded);
+            let contradiction = self.findings().contradiction(&self.job().program);
+            return Err(contradiction.map_or(End::Succeeded, |why| End::failed(now, why)));
         } else if now >= self.terms.expires {
             let timeout = format_duration(self.job().timeout);
             return Err(End::failed(now, format!("timed out after {timeout}: raise --timeout")));

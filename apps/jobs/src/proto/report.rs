@@ -9,6 +9,7 @@ use super::{
     state::{Attempt, State},
 };
 use crate::{
+    findings::Findings,
     ids::{NodeId, names},
     job::millis,
     program::{Counters, Layout},
@@ -127,10 +128,28 @@ impl State {
                     parts: sizes.len() as u32,
                     holders: self.live_holders(&collection).collect(),
                     expires: kept_until,
+                    heading: self.job().program.heading(),
+                    notes: self.findings().notes(&self.job().program),
                 });
             }
         }
         Ended { status, expires: (now + HISTORY_MILLIS).max(kept_until).max(self.terms.expires) }
+    }
+
+    /// Merges the findings of the maps. Like an output, a finding needs its quorum.
+    pub(super) fn findings(&self) -> Findings {
+        let mut all = Findings::default();
+        for (_, task) in self.phase(Phase::Map) {
+            let votes = task.votes.values().filter(|vote| Some(*vote) == self.accepted(task));
+            let reported = Vec::from_iter(votes.filter_map(|vote| vote.findings.as_deref()));
+            let support = |one| reported.iter().filter(|other| *other == one).count();
+            if let Some(agreed) =
+                reported.iter().find(|one| support(*one) >= task.quorum(self.agree))
+            {
+                all.merge(agreed);
+            }
+        }
+        all
     }
 
     fn counters(&self) -> Counters {

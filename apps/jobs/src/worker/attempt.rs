@@ -180,6 +180,7 @@ impl Context {
             Work::MapShared { list, index } => self.run_program(cancel, |engine, task, out| {
                 let selection = self.selection()?;
                 let locate = |name: &str| selection.locate(name);
+                let task = &Task { node: self.machine.config.name.as_deref(), ..*task };
                 engine.map(task, MapInput::Files(self.split(*list, *index)?, &locate), out)
             }),
             Work::Reduce { partition, maps } => self.run_program(cancel, |engine, task, out| {
@@ -248,8 +249,13 @@ impl Context {
         }
         let task = Task::new(&self.terms.job.program, &files, cancel);
         let (blob, report) = self.hold.add(|out| run(engine, &task, out)).map_err(unwritable)??;
-        let output =
-            Output { counters: report.counters, text_bytes: report.text_bytes, ..blob.into() };
+        let findings = (report.findings != Default::default()).then(|| report.findings.into());
+        let output = Output {
+            findings,
+            counters: report.counters,
+            text_bytes: report.text_bytes,
+            ..blob.into()
+        };
         Ok(Outcome::Done { output, stderr: report.stderr })
     }
 }

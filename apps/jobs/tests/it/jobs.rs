@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
 use aether_core::SecretKey;
 use aether_jobs::{
-    Config, Consent, Error, Fold, Function, Input, Job, JobState, JobStatus, Jobs, Map, NodeId,
-    Program, Reduce,
+    Columns, Config, Consent, Error, Fold, Function, Input, Job, JobState, JobStatus, Jobs, Map,
+    NodeId, Program, Reduce,
     engine::{Emitter, Functions},
 };
 use aether_mesh::{Node, Preset};
@@ -254,4 +254,27 @@ async fn two_of_seven_workers_with_the_same_wrong_answers_are_outvoted_and_named
             assert!(failure.details.message.contains(line), "{failure:?}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_node_can_contradict_what_another_assumed() {
+    let cluster = Cluster::start(2, |index, config| config.name = Some(format!("n{index}"))).await;
+    cluster.write("0/sales.csv", "k,v\na,1.200\n");
+    cluster.write("1/sales.csv", "k,v\na,\"0,5\"\n");
+    let jobs = &cluster.jobs[0];
+    let run = async |decimal| {
+        let mut columns = Columns::new(Vec::new(), vec!["v".into()]);
+        columns.decimal = decimal;
+        let mut program = Program::new(Map::Columns(columns), Some(Reduce::Fold(vec![Fold::Sum])));
+        program.query.is_by_node = true;
+        let job = Job::new(program, Input::Shared("logs/*.csv".into()));
+        let id = jobs.submit_files(job, &[], &[], &key()).await.unwrap().id;
+        timeout(DEADLINE, jobs.finished(id)).await.unwrap().unwrap()
+    };
+    let message = run(None).await.failure.unwrap().details.message;
+    assert!(message.starts_with("logs/sales.csv on n0, line 2: 1.200"), "{message}");
+    assert!(message.contains("logs/sales.csv on n1 has a decimal comma"), "{message}");
+    let mut sums = Vec::new();
+    jobs.output(run(Some(',')).await.id).await.unwrap().write_to(&mut sums).unwrap();
+    assert_eq!(sums, b"n0\t1200\nn1\t0.5\n");
 }

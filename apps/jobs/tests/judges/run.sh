@@ -5,8 +5,10 @@
 #
 #   results    word count, grep, an inverted index, a join, TPC-H 1 and 6, and mrjob's examples:
 #              byte by byte as by sort, DuckDB and mrjob
+#   tables     200 tables as people save them, or 10,000 with `all`: as by DuckDB, or a flag is named
 #   kills      kill -9 in a job's phases: the same result, and nothing is left behind
 #   pipelines  windows as by DuckDB
+#   calendars  pipelines of an access log and CSV: days in a zone, percentiles and rollups as by DuckDB
 #
 # With `all`, the text and the table have 1 GB each, and every role is killed in every phase. That
 # wants a release build, and 10 GB of disk.
@@ -20,10 +22,10 @@ source "$here/../../../../testnet/compat/common.sh"
 
 size=()
 if [[ ${1-} == all ]]; then size=(all) && shift; fi
-(($#)) || set -- results kills pipelines
+(($#)) || set -- results tables kills pipelines calendars
 for judge; do
-    [[ $judge =~ ^(results|kills|pipelines)$ ]] ||
-        fail "no judge '$judge': choose from results, kills and pipelines"
+    [[ $judge =~ ^(results|tables|kills|pipelines|calendars)$ ]] ||
+        fail "no judge '$judge': choose from results, tables, kills, pipelines and calendars"
 done
 # mrjob imports distutils, which Python 3.12 has removed.
 if ! python3.11 -c 'import ensurepip' 2>/dev/null; then

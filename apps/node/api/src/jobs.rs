@@ -5,7 +5,9 @@ mod problems;
 
 use std::collections::BTreeMap;
 
-use aether_jobs::{JobStatus, LogEntry, NodeId, NodeInfo, PhaseStatus, TaskError, TaskStatus};
+use aether_jobs::{
+    Heading, JobStatus, LogEntry, NodeId, NodeInfo, PhaseStatus, TaskError, TaskStatus,
+};
 use aether_mesh::blobs::{Collection, Entry};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -126,6 +128,26 @@ pub struct JobResult {
     pub holders: Vec<String>,
     /// When the nodes remove it.
     pub expires: u64,
+    /// What the fields of its lines are.
+    #[serde(default)]
+    pub heading: JobHeading,
+    /// What the maps assumed about the input, and what they set aside.
+    #[serde(default)]
+    pub notes: Vec<String>,
+}
+
+/// What the fields of a result's lines are: texts, and then each fold of each value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct JobHeading {
+    /// The names of the leading texts, as far as they are known.
+    pub texts: Vec<String>,
+    /// The names of the folds. `count` has one field, and the others have one for each value.
+    pub folds: Vec<String>,
+    /// The names of the folded values, if they have any.
+    pub values: Vec<String>,
+    /// Whether tabs, line breaks and backslashes in texts are escaped with a backslash.
+    pub is_escaped: bool,
 }
 
 /// What a node offers to jobs.
@@ -236,9 +258,17 @@ impl From<JobStatus> for Job {
                 parts: result.parts,
                 holders: texts(result.holders),
                 expires: result.expires,
+                heading: result.heading.into(),
+                notes: result.notes,
             }),
             _non_exhaustive: (),
         }
+    }
+}
+
+impl From<Heading> for JobHeading {
+    fn from(Heading { texts, folds, values, is_escaped, .. }: Heading) -> Self {
+        Self { texts, folds, values, is_escaped }
     }
 }
 

@@ -85,6 +85,30 @@ async fn every_kind_of_input_and_output_gives_the_same_result() {
 }
 
 #[tokio::test]
+async fn results_have_named_columns_and_guesses_are_said() {
+    let node = worker("job-tables", "--allow-commands").await;
+    let home = node.home.path();
+    fs::write(home.join("books/t"), "count;v\n=1+1;-1,5\n\"a,\"\"\n\\\";NA\n").unwrap();
+    let job = "aether job run books/t --by count --value v --fold count,sum";
+    let csv = "count,count_,sum\n'=1+1,1,-1.5\n\"a,\"\"\n\\\",1,\n";
+    for line in [format!("{job} --here"), format!("aether job result $({job} --detach)")] {
+        let ran = shell(home, &format!("{line} --out-format csv"));
+        assert_eq!(stdout(&ran), csv);
+        assert!(stderr(&ran).contains("books/t: assumed --separator ';' --decimal comma"));
+    }
+    let top = prints(home, &format!("{job} --here --top 1 --out-format jsonl"));
+    assert_eq!(top, "{\"count\":\"=1+1\",\"count_\":1,\"sum\":-1.5}\n");
+    let none = prints(home, &format!("{job} --here --value V --where v=7 --out-format csv"));
+    assert_eq!(none, "count,count_,v_sum,V_sum\n");
+    let ragged = r"printf 'a\nb\tc\n' | aether job run --here --out-format csv --out ragged";
+    assert_fails(home, ragged, 1, "1 and 2 fields");
+
+    let peer = node.client.status().await.unwrap().peer;
+    let line = "aether job run --on books/a --by-node --map 'echo $map_input_node' --fold count";
+    assert_eq!(prints(home, line), format!("{peer}\t{peer}\t1\n"));
+}
+
+#[tokio::test]
 async fn a_failure_is_explained_and_writes_nothing() {
     let node = worker("job-failure", "--allow-commands").await;
     let home = node.home.path();

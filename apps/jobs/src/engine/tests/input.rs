@@ -65,7 +65,7 @@ fn a_line_may_be_longer_than_the_memory_but_not_endless() {
     job.engine.memory = 1000;
     assert!(job.text() == format!("a\t1\n{line}\t2\n"));
     let error = lines::LineReader::new(io::repeat(0)).advance().unwrap_err();
-    assert!(error.message.contains("too long"));
+    assert!(error.to_string().contains("too long"));
 }
 
 #[test]

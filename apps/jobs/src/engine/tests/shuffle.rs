@@ -99,7 +99,7 @@ fn lines_that_can_not_be_folded_are_errors_within_a_map_and_across_maps() {
     for (text, expected) in [
         ("a 1\n", "expected a key, a tab and a number"),
         ("a\t1\na\t1\t2\n", "1 and 2 values"),
-        ("a\t1e38\na\t1e38\n", "overflow"),
+        ("a\t1\na\t1e999\n", "exponent beyond"),
     ] {
         let mut job = Fixture::new(Map::Lines, folds("sum")).file("a", text);
         for size in [1, 100] {

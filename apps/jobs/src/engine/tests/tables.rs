@@ -36,7 +36,7 @@ fn malformed_and_ambiguous_rows_are_errors_that_name_the_line() {
         ("k,w\n", "table: column v not found; the columns are: k, w"),
         ("k,v\n\"a\nb\",1\nc,x\n", "table, line 4: column v: invalid number \"x\""),
         ("k,v\na,1,5\n", "line 2: row \"a,1,5\" has 3 cells, but the header has 2"),
-        ("k,v\na\n", "has 1 cells"),
+        ("k,v\na\n", "has only 1 of 2 columns"),
         ("k,v\n\"a,1\nb,2\n", "line 2: a cell begins with a quote that is never closed"),
         ("k,v\n\"a\\\"b\",1\n", "after a closing quote"),
         ("k;v\na;1.234\n", "ambiguous number 1.234"),

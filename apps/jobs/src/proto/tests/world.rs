@@ -10,9 +10,10 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{
+    fold::Fold,
     ids::{Blob, JobId, NodeId, decode, encode},
     job::{Draft, Input, Job},
-    program::{Fold, Map, Program, Reduce, TaskError},
+    program::{Map, Program, Reduce, TaskError},
     proto::{AttemptId, Entry, Outcome, Output, Presence, Record, Source, State, Submission, Work},
     status::{JobState, JobStatus, Phase},
 };

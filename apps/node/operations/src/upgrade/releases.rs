@@ -116,6 +116,7 @@ pub const RELEASES: &[Release] = &[
             "evm.keep_blocks",
             "evm.keep_state",
             "evm.stale_reads",
+            "jobs.name",
             "keeper",
             "raft",
             "relay",

@@ -1,21 +1,26 @@
 //! Arguments of `aether job`, and the flags of `aether run` that allow jobs.
 
+mod query;
+
 use std::{path::PathBuf, time::Duration};
 
 use aether_jobs::{Columns, Fold, Format, Input, JobId, Map, Program, Reduce};
 use aether_mesh::PeerId;
 use aether_node_frame::{
     settings::Flags,
-    terminal::{Remote, peer, size, time},
+    terminal::{Remote, lifetime, peer, size, time},
+    typed,
 };
 use clap::{Args, Subcommand, ValueEnum};
 
+use self::query::QueryArgs;
 use super::key::KeyFlag;
 
 const EXAMPLES: &str = "\
 Examples:
   aether job run books/ --words --fold count
   aether job run flights.csv --by carrier --value arr_delay --fold count,mean,max
+  aether job run flights.csv --where origin=JFK --by dest --value arr_delay --fold p95 --top 10
   aether job run --on 'logs/access.log*' --map \"cut -d' ' -f9\" --fold count
   aether job run books/ --with m.py --with r.py --map ./m.py --reduce ./r.py --out result/";
 
@@ -52,29 +57,33 @@ pub(super) enum JobCommand {
     /// Show a job's progress, and what each task waits for
     Status {
         /// The job
+        #[arg(value_parser = job_id)]
         id: JobId,
     },
     /// Show a job's failed attempts, and what its commands wrote to stderr
     Logs {
         /// The job
+        #[arg(value_parser = job_id)]
         id: JobId,
     },
     /// Cancel a job, and stop its commands
     Cancel {
         /// The job
+        #[arg(value_parser = job_id)]
         id: JobId,
     },
     /// Wait for a job, and print its result; Ctrl-C leaves the job running
     Result {
         /// The job
+        #[arg(value_parser = job_id)]
         id: JobId,
-        /// Write the result to this file, or its parts to a new FOLDER/, whole or not at all
-        #[arg(long, value_name = "PATH")]
-        out: Option<PathBuf>,
+        #[command(flatten)]
+        out: OutArgs,
     },
     /// Delete a job's result before it expires
     Delete {
         /// The job
+        #[arg(value_parser = job_id)]
         id: JobId,
     },
     /// List the workers, their shared folders, and what they allow your key
@@ -100,20 +109,20 @@ pub(super) struct RunArgs {
     /// A script or other file that commands find in their folder; repeat for more
     #[arg(long, value_name = "FILE")]
     pub(super) with: Vec<PathBuf>,
-    /// Write the result to this file, or its parts to a new FOLDER/, whole or not at all
-    #[arg(long, value_name = "PATH")]
-    pub(super) out: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) out: OutArgs,
     /// Run in this process, without a node or a key
     #[arg(long)]
     pub(super) here: bool,
     /// Print the job's id, as soon as the job no longer needs this machine
-    #[arg(long, conflicts_with_all = ["here", "out"])]
+    #[arg(long, conflicts_with_all = ["here", "out", "out_format"])]
     pub(super) detach: bool,
     /// A label for `aether job list` [default: the input and the map]
     #[arg(long)]
     name: Option<String>,
     /// Accept a task's output only when this many nodes report the same
     #[arg(long, value_name = "COUNT", conflicts_with = "here")]
+    #[arg(value_parser = typed::number::<u8>)]
     agree: Option<u8>,
     /// Have another node repeat this share of the tasks, such as 10%
     #[arg(long, value_name = "PERCENT", value_parser = percent, conflicts_with = "here")]
@@ -133,9 +142,28 @@ pub(super) struct RunArgs {
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "1day")]
     timeout: Duration,
     /// How long the nodes keep the result
-    #[arg(long, value_name = "TIME", value_parser = time, default_value = "1day")]
+    #[arg(long, value_name = "TIME", value_parser = lifetime, default_value = "1day")]
     #[arg(conflicts_with = "here")]
     keep: Duration,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct OutArgs {
+    /// Write the result to this file, or its parts to a new FOLDER/, whole or not at all
+    #[arg(long, value_name = "PATH")]
+    pub(super) out: Option<PathBuf>,
+    /// Write the result with named columns [default: lines with tabs, and no header]
+    #[arg(long, value_name = "FORMAT", ignore_case = true)]
+    pub(super) out_format: Option<OutFormat>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum OutFormat {
+    /// With a header, and safe to open in a spreadsheet
+    Csv,
+    /// An object in each line
+    #[value(alias = "ndjson")]
+    Jsonl,
 }
 
 #[derive(Debug, Args)]
@@ -155,64 +183,39 @@ struct ProgramArgs {
     /// Fold these columns, separated by commas
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',')]
     value: Vec<String>,
-    /// The decimal mark in those columns [default: detected]
-    #[arg(long, value_name = "MARK", value_parser = ["point", "comma"], requires = "value")]
-    decimal: Option<String>,
+    #[command(flatten)]
+    query: QueryArgs,
     /// Start the map for each file, with its name in $mapreduce_map_input_file
     #[arg(long, requires = "map")]
     per_file: bool,
     /// Number of tab-separated fields of a map's line that are a fold's key [default: 1]
     #[arg(long, value_name = "COUNT", requires = "fold", conflicts_with_all = ["by", "value"])]
+    #[arg(value_parser = typed::number::<u8>)]
     key_fields: Option<u8>,
-    /// Reduce each key's values to these figures, separated by commas
-    #[arg(
-        long,
-        value_name = "FOLDS",
-        value_delimiter = ',',
-        ignore_case = true,
-        group = "reducer"
-    )]
-    fold: Vec<FoldName>,
+    /// Reduce each key's values to these figures, separated by commas: count, sum, min, max, mean,
+    /// distinct, median, or a percentile such as p95
+    #[arg(long, value_name = "FOLDS", value_delimiter = ',', group = "reducer")]
+    fold: Vec<Fold>,
     /// Reduce with a shell command, which reads sorted lines on stdin
     #[arg(long, value_name = "COMMAND", group = "reducer")]
     reduce: Option<String>,
     /// Shrink each map's sorted output with a shell command, before it is sent
     #[arg(long, value_name = "COMMAND", requires = "reducer")]
     combine: Option<String>,
-    /// Number of reduce tasks [default: 4 for --fold, 1 for --reduce]
+    /// Number of reduce tasks [default: 4 for --fold, 1 for --reduce and --top]
     #[arg(long, value_name = "COUNT", requires = "reducer")]
+    #[arg(value_parser = typed::number::<u32>)]
     reducers: Option<u32>,
     /// Exit statuses of commands that count as success besides 0, such as 1 for grep
     #[arg(long, value_name = "STATUSES", value_delimiter = ',')]
+    #[arg(value_parser = typed::number::<u8>)]
     ok_status: Vec<u8>,
-    /// Format of the input; `whole` gives each file to one map unchanged [default: by file name]
+    /// Format of the input; `whole` gives each file to one map unchanged [default: detected]
     #[arg(long, ignore_case = true)]
     format: Option<FormatName>,
     /// Size at which files are cut into splits
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "32MiB")]
     split_size: u64,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum FoldName {
-    Count,
-    Sum,
-    Min,
-    Max,
-    #[value(alias = "avg")]
-    Mean,
-}
-
-impl From<FoldName> for Fold {
-    fn from(name: FoldName) -> Self {
-        match name {
-            FoldName::Count => Self::Count,
-            FoldName::Sum => Self::Sum,
-            FoldName::Min => Self::Min,
-            FoldName::Max => Self::Max,
-            FoldName::Mean => Self::Mean,
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -225,8 +228,12 @@ enum FormatName {
     Whole,
 }
 
+pub(super) fn job_id(text: &str) -> Result<JobId, aether_jobs::Error> {
+    typed::hex_id(text).parse()
+}
+
 fn percent(text: &str) -> Result<u8, &'static str> {
-    let number = text.strip_suffix('%').unwrap_or(text).parse().ok();
+    let number = typed::number::<u8>(typed::trim(text).trim_end_matches('%')).ok();
     number.filter(|number| (1..=100).contains(number)).ok_or("expected 1% to 100%, such as 10%")
 }
 
@@ -238,23 +245,19 @@ impl ProgramArgs {
             Map::Grep(pattern.clone())
         } else if self.words {
             Map::Words
-        } else if self.by.is_empty() && self.value.is_empty() {
+        } else if self.by.is_empty() && self.value.is_empty() && !self.query.names_columns() {
             Map::Lines
         } else {
-            let mut columns = Columns::new(self.by.clone(), self.value.clone());
-            columns.decimal =
-                self.decimal.as_ref().map(|mark| if mark == "comma" { ',' } else { '.' });
-            Map::Columns(columns)
+            Map::Columns(Columns::new(self.by.clone(), self.value.clone()))
         }
     }
 
     fn to_program(&self) -> Program {
-        let folds: Vec<Fold> = self.fold.iter().copied().map(Fold::from).collect();
-        let fold = (!folds.is_empty()).then_some(Reduce::Fold(folds));
+        let fold = (!self.fold.is_empty()).then(|| Reduce::Fold(self.fold.clone()));
         let reduce = self.reduce.clone().map(Reduce::Command).or(fold);
         let mut program = Program::new(self.to_map(), reduce);
         program.combine.clone_from(&self.combine);
-        program.reducers = self.reducers.unwrap_or(program.reducers);
+        program.reducers = self.reducers.or(self.query.top.map(|_| 1)).unwrap_or(program.reducers);
         program.ok_statuses.clone_from(&self.ok_status);
         program.is_per_file = self.per_file;
         program.key_fields = self.key_fields.unwrap_or(program.key_fields);
@@ -265,7 +268,7 @@ impl ProgramArgs {
             FormatName::Jsonl => Format::JsonLines,
             FormatName::Whole => Format::Whole,
         });
-        program
+        self.query.apply(program)
     }
 }
 

@@ -6,6 +6,7 @@ mod follow;
 mod here;
 mod input;
 mod link;
+mod named;
 mod progress;
 mod repeat;
 mod run;
@@ -17,7 +18,7 @@ use std::time::Duration;
 use aether_jobs::{Consent, Key};
 use aether_node_frame::{
     system::Signals,
-    terminal::{Common, Output, exit::Signalled, output},
+    terminal::{Common, Output, exit::Signalled, output, unchanged},
 };
 use anyhow::ensure;
 use serde::Serialize;
@@ -38,7 +39,7 @@ pub(crate) async fn job(common: &Common, args: Job) -> anyhow::Result<()> {
     match command {
         JobCommand::Key => print_key(format, &key),
         JobCommand::Run(args) => Box::pin(run::run(&link, &key, &args)).await,
-        JobCommand::Result { id, out } => follow::result(&link, id, out.as_deref()).await,
+        JobCommand::Result { id, out } => follow::result(&link, id, &out).await,
         JobCommand::List => {
             print(format, &link.call(async |node| node.jobs().await).await?[..], show::list)
         }
@@ -46,14 +47,20 @@ pub(crate) async fn job(common: &Common, args: Job) -> anyhow::Result<()> {
         JobCommand::Logs { id } => print(format, &status(id).await?.log[..], show::log),
         JobCommand::Cancel { id } => {
             let consent = consent(id)?;
+            let had_ended = unchanged::look(status(id)).await.is_some_and(|job| job.has_ended());
             let job = link.call(async |node| node.cancel_job(id, consent.as_ref()).await).await?;
             ensure!(job.state == "cancelled", "job {id} has already {}", job.state);
+            unchanged::note_if(had_ended, "the job was cancelled already");
             confirm(format, &job, &format!("cancelled job {id}"))
         }
         JobCommand::Delete { id } => {
             let consent = consent(id)?;
+            let had_none = unchanged::look(status(id))
+                .await
+                .is_some_and(|job| job.has_ended() && job.result.is_none());
             let job = link.call(async |node| node.delete_job_result(id, consent.as_ref()).await);
             let job = job.await?;
+            unchanged::note_if(had_none, "the job had no result");
             confirm(format, &job, &format!("job {id} ({}) has no result now", job.state))
         }
         JobCommand::Nodes => {

@@ -8,7 +8,10 @@ use std::{
 };
 
 use aether_jobs::Config;
-use aether_node_frame::settings::{Key, Section, SettingsError, Sources, key, values};
+use aether_node_frame::{
+    settings::{Key, Section, SettingsError, Sources, cluster::ClusterSettings, key, values},
+    typed,
+};
 use serde::{Deserialize, Serialize};
 
 /// The folder for the files of running tasks, in the data folder.
@@ -35,6 +38,14 @@ pub struct JobsSettings {
     memory: Option<u64>,
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]
     lease: Option<Duration>,
+    #[serde(deserialize_with = "values::some_word")]
+    name: Option<String>,
+}
+
+fn is_name(name: &str) -> bool {
+    let mut config = Config::default();
+    config.name = Some(name.to_owned());
+    config.check().is_ok()
 }
 
 fn parse_shares(entries: &[String]) -> Result<BTreeMap<String, PathBuf>, String> {
@@ -62,7 +73,7 @@ impl JobsSettings {
     pub(super) fn to_config(&self, sources: &Sources) -> Result<Config, SettingsError> {
         let keys = |name, texts: &[String]| {
             let keys: Result<BTreeSet<aether_jobs::Key>, _> =
-                texts.iter().map(|text| text.parse()).collect();
+                texts.iter().map(|text| typed::hex_id(text).parse()).collect();
             keys.map_err(|error| sources.invalid(name, error))
         };
         let mut config = Config::default();
@@ -80,6 +91,10 @@ impl JobsSettings {
     /// Returns the settings of a node whose data folder exists.
     pub(super) fn for_node(&self, sources: &Sources) -> anyhow::Result<Config> {
         let mut config = self.to_config(sources)?;
+        config.name = self
+            .name
+            .clone()
+            .or(sources.section::<ClusterSettings>()?.node.filter(|name| is_name(name)));
         config.engine.scratch = path::absolute(sources.node.data.join(SCRATCH))?;
         let data = sources.node.data.canonicalize()?;
         for folder in config.shares.values().filter_map(|folder| folder.canonicalize().ok()) {
@@ -117,6 +132,11 @@ impl Section for JobsSettings {
              Default: none.",
             "[\"nice\", \"-n\", \"19\"]",
         ),
+        key(
+            "jobs.name",
+            "This node's name for --by-node. Default: `cluster.node`, or else the peer id.",
+            "\"berlin-1\"",
+        ),
         key("jobs.slots", "Number of tasks that run at once. Default: one for each core.", "4"),
         key(
             "jobs.memory",
@@ -144,6 +164,10 @@ impl Section for JobsSettings {
         if let Some(lease) = self.lease.filter(|lease| !LEASE.contains(lease)) {
             let why = format!("invalid time {lease:?}: use 1s to 1h");
             return Err(sources.invalid("jobs.lease", why));
+        }
+        if let Some(name) = self.name.as_ref().filter(|name| !is_name(name)) {
+            let why = format!("invalid name {name:?}: use 1 to 256 printable bytes, no backslash");
+            return Err(sources.invalid("jobs.name", why));
         }
         self.to_config(sources).map(drop)
     }

@@ -6,9 +6,12 @@ use aether_node_api::{
     jobs::{Job, JobBlob, JobDraft, JobNode, NewJob, NewJobDraft, texts},
     problem::Problem,
 };
-use aether_node_frame::server::{
-    Binary, Input, Routes, Tag, When, binary, body::BodyReader, chunks, params::deadline,
-    parse_peer,
+use aether_node_frame::{
+    server::{
+        Binary, Input, Routes, Tag, When, binary, body::BodyReader, chunks, params::deadline,
+        parse_peer,
+    },
+    typed,
 };
 use axum::{
     Json,
@@ -21,7 +24,7 @@ use serde::Deserialize;
 use tokio::{sync::OwnedSemaphorePermit, time::sleep};
 use utoipa_axum::routes;
 
-use super::Api;
+use super::{Api, cli::job_id};
 use crate::queues::routes::consistency::{Consistency, Read};
 
 const TAG: Tag = Tag {
@@ -103,7 +106,7 @@ async fn status(
     Path(JobPath { job }): Path<JobPath>,
     Query(WaitQuery { wait_seconds }): Query<WaitQuery>,
 ) -> Result<Json<Job>, Problem> {
-    let id = job.parse()?;
+    let id = job_id(&job)?;
     if let Some(wait) = wait_seconds.map(deadline).filter(|wait| !wait.is_zero()) {
         let mut shutdown = api.shutdown();
         tokio::select! {
@@ -124,7 +127,7 @@ async fn result(
     Path(JobPath { job }): Path<JobPath>,
 ) -> Result<Binary<Body>, Problem> {
     let permit = api.transfer_permit().await?;
-    Ok(text(api.jobs.output(job.parse()?).await?, permit))
+    Ok(text(api.jobs.output(job_id(&job)?).await?, permit))
 }
 
 /// Returns one part of a job's result as text: the output of a reduce, or else of a map.
@@ -136,7 +139,7 @@ async fn part(
     Path((job, part)): Path<(String, u32)>,
 ) -> Result<Binary<Body>, Problem> {
     let permit = api.transfer_permit().await?;
-    Ok(text(api.jobs.output_part(job.parse()?, part).await?, permit))
+    Ok(text(api.jobs.output_part(job_id(&job)?, part).await?, permit))
 }
 
 fn text(output: JobOutput, permit: OwnedSemaphorePermit) -> Binary<Body> {
@@ -154,7 +157,7 @@ async fn prepare(
     Json(NewJobDraft { job, key }): Json<NewJobDraft>,
 ) -> Result<Json<JobDraft>, Problem> {
     let job = aether_jobs::Job::from_bytes(&decode("job", &job)?)?;
-    let draft = api.jobs.prepare(&job, key.parse()?).await?;
+    let draft = api.jobs.prepare(&job, typed::hex_id(&key).parse()?).await?;
     Ok(Json(JobDraft { id: draft.id.to_string(), coordinators: texts(draft.coordinators) }))
 }
 
@@ -167,7 +170,7 @@ async fn stage(
     Path(JobPath { job }): Path<JobPath>,
     body: Body,
 ) -> Result<Json<JobBlob>, Problem> {
-    let id = job.parse()?;
+    let id = job_id(&job)?;
     let _permit = api.transfer_permit().await?;
     let mut body = body.into_data_stream();
     let (reader, feeding) = BodyReader::new(&mut body);
@@ -194,7 +197,7 @@ async fn cancel(
     Path(JobPath { job }): Path<JobPath>,
     Query(consent): Query<ConsentQuery>,
 ) -> Result<Json<Job>, Problem> {
-    Ok(Json(api.jobs.cancel(job.parse()?, consent.parse()?).await?.into()))
+    Ok(Json(api.jobs.cancel(job_id(&job)?, consent.parse()?).await?.into()))
 }
 
 /// Deletes the result of a job that has ended. Linearizable; the nodes remove their copies
@@ -206,7 +209,7 @@ async fn delete(
     Path(JobPath { job }): Path<JobPath>,
     Query(consent): Query<ConsentQuery>,
 ) -> Result<Json<Job>, Problem> {
-    Ok(Json(api.jobs.delete(job.parse()?, consent.parse()?).await?.into()))
+    Ok(Json(api.jobs.delete(job_id(&job)?, consent.parse()?).await?.into()))
 }
 
 /// Lists the workers that answer now, and the absent nodes that have shared a folder.

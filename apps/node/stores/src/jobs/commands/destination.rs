@@ -6,14 +6,23 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
+use aether_node_api::jobs::JobHeading;
 use aether_node_frame::terminal::{Output, output};
 use aether_store::files::{self, AtomicFile};
 use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 
+use super::named::Named;
+use crate::jobs::cli::{OutArgs, OutFormat};
+
 pub(super) type Sink = Box<dyn Write + Send>;
 
-pub(super) enum Destination {
+pub(super) struct Destination {
+    place: Place,
+    format: Option<OutFormat>,
+}
+
+enum Place {
     Stdout(Output),
     File(PathBuf),
     Folder(PathBuf),
@@ -21,13 +30,41 @@ pub(super) enum Destination {
 
 impl Destination {
     /// Checks that the result can be written, so that no job runs in vain.
-    pub(super) fn new(out: Option<&Path>, format: Output) -> anyhow::Result<Self> {
-        match out.filter(|path| *path != Path::new("-")) {
-            Some(path) => Self::at(path).with_context(|| unwritable(path)),
-            None => Ok(Self::Stdout(format)),
+    pub(super) fn new(args: &OutArgs, output: Output) -> anyhow::Result<Self> {
+        let format = args.out_format;
+        let Some(path) = args.out.as_deref().filter(|path| *path != Path::new("-")) else {
+            let output = if format.is_some() { Output::Table } else { output };
+            return Ok(Self { place: Place::Stdout(output), format });
+        };
+        let ending = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+        if format.is_none() && matches!(&*ending, "csv" | "jsonl" | "ndjson") {
+            output::note(&format!(
+                "the result's lines are written as they are; --out-format {ending} converts them"
+            ));
         }
+        Ok(Self { place: Place::at(path).with_context(|| unwritable(path))?, format })
     }
 
+    /// Writes a result by `whole`, or into a folder by calling `part` for each of its `parts`.
+    pub(super) async fn write(
+        &self,
+        heading: &JobHeading,
+        whole: impl AsyncFnOnce(Sink) -> anyhow::Result<()>,
+        parts: u32,
+        part: impl AsyncFn(u32, Sink) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let named = |sink: Sink| -> Sink {
+            match self.format {
+                Some(format) => Box::new(Named::new(sink, format, heading.clone())),
+                None => sink,
+            }
+        };
+        let whole = async |sink| whole(named(sink)).await;
+        self.place.write(whole, parts, async |number, sink| part(number, named(sink)).await).await
+    }
+}
+
+impl Place {
     fn at(given: &Path) -> anyhow::Result<Self> {
         let is_folder = given.is_dir() || given.to_string_lossy().ends_with(path::is_separator);
         // Replace what a link points to, not the link.
@@ -47,8 +84,7 @@ impl Destination {
         Ok(if is_folder { Self::Folder(path) } else { Self::File(path) })
     }
 
-    /// Writes a result by `whole`, or into a folder by calling `part` for each of its `parts`.
-    pub(super) async fn write(
+    async fn write(
         &self,
         whole: impl AsyncFnOnce(Sink) -> anyhow::Result<()>,
         parts: u32,

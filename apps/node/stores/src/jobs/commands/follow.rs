@@ -1,11 +1,11 @@
 //! Waiting for a job, and delivering its result.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use aether_jobs::JobId;
 use aether_node_api::{
     client::Client,
-    jobs::{Job, JobLogEntry},
+    jobs::{Job, JobHeading, JobLogEntry},
 };
 use aether_node_frame::{system::Signals, terminal::output};
 use anyhow::{Context as _, bail, ensure};
@@ -18,6 +18,7 @@ use super::{
     progress::now,
     show, unless_signalled,
 };
+use crate::jobs::cli::OutArgs;
 
 /// The bounds of the time between two looks at a job. Within them it is a fiftieth of the time so
 /// far, so that a short job's end is noticed soon and a long job costs the broker little.
@@ -32,11 +33,12 @@ pub(super) struct Failed {
 }
 
 /// `aether job result`.
-pub(super) async fn result(link: &Link<'_>, id: JobId, out: Option<&Path>) -> anyhow::Result<()> {
+pub(super) async fn result(link: &Link<'_>, id: JobId, out: &OutArgs) -> anyhow::Result<()> {
     let destination = Destination::new(out, link.common.output)?;
     let signals = &mut Signals::catch()?;
     let (job, size) = unless_signalled(signals, &goes_on(id), until_succeeded(link, id)).await?;
-    deliver(link, signals, &job, size, &destination).await
+    let heading = job.result.as_ref().map(|result| result.heading.clone()).unwrap_or_default();
+    deliver(link, signals, &job, size, &heading, &destination).await
 }
 
 pub(super) fn goes_on(id: JobId) -> String {
@@ -87,6 +89,7 @@ pub(super) async fn deliver(
     signals: &mut Signals,
     job: &Job,
     size: u64,
+    heading: &JobHeading,
     destination: &Destination,
 ) -> anyhow::Result<()> {
     let id = job.id.parse()?;
@@ -94,7 +97,8 @@ pub(super) async fn deliver(
     let part = async |part, sink| download(link, Source::Part(id, part), 0, sink).await;
     let parts = job.result.as_ref().map_or(0, |result| result.parts);
     let incomplete = format!("the output is incomplete (`aether job result {id}` repeats it)");
-    let writing = async { destination.write(whole, parts, part).await.context(incomplete.clone()) };
+    let writing =
+        async { destination.write(heading, whole, parts, part).await.context(incomplete.clone()) };
     let written = unless_signalled(signals, &incomplete, Box::pin(writing)).await;
     // Whoever reads only the first lines needs the caveats too.
     output::note(&show::summary(job));

@@ -6,6 +6,7 @@ use aether_jobs::{
     Job,
     engine::{self, Output, Task},
 };
+use aether_node_api::jobs::JobHeading;
 use aether_node_frame::{
     system::Signals,
     terminal::{exit::Signalled, output},
@@ -38,6 +39,7 @@ pub(super) async fn run(
     let scratch = temporary_folder()?;
     config.engine.scratch = scratch.path().to_owned();
     let Job { program, timeout, .. } = job;
+    let heading = program.heading().into();
     let cancel = CancellationToken::new();
     let cancelled = cancel.clone();
     let bars = link.progress.clone();
@@ -51,9 +53,10 @@ pub(super) async fn run(
         outcome = &mut running => {
             let result = Arc::new(outcome?);
             result.stderr.lines().for_each(|line| output::note(&output::sanitize(line)));
-            let writing = write(&result, destination);
+            let writing = write(&result, &heading, destination);
             let written = unless_signalled(signals, "the output is incomplete", writing).await;
             show::skipped(&result.counters).iter().for_each(|line| output::note(line));
+            result.notes.iter().for_each(|line| output::note(&output::sanitize(line)));
             return written;
         }
         _ = signals.next() => Signalled("cancelled the job".to_owned()).into(),
@@ -72,7 +75,11 @@ fn draw(bars: &Progress, now: engine::Progress) {
     }
 }
 
-async fn write(result: &Arc<Output>, destination: &Destination) -> anyhow::Result<()> {
+async fn write(
+    result: &Arc<Output>,
+    heading: &JobHeading,
+    destination: &Destination,
+) -> anyhow::Result<()> {
     let whole = async |mut sink: Sink| {
         let result = Arc::clone(result);
         blocking(move || Ok(result.write_to(&mut sink)?)).await
@@ -81,5 +88,5 @@ async fn write(result: &Arc<Output>, destination: &Destination) -> anyhow::Resul
         let result = Arc::clone(result);
         blocking(move || Ok(result.write_part(part as usize, &mut sink)?)).await
     };
-    destination.write(whole, result.parts() as u32, part).await
+    destination.write(heading, whole, result.parts() as u32, part).await
 }

@@ -12,7 +12,10 @@ use aether_jobs::{
 };
 use aether_mesh::{BlobId, blobs::Collection};
 use aether_node_api::{blobs::BlobFile, jobs::files_of};
-use aether_node_frame::terminal::{exit::Usage, output};
+use aether_node_frame::{
+    terminal::{exit::Usage, output},
+    typed,
+};
 use aether_store::files;
 use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
@@ -71,6 +74,7 @@ impl LocalFiles {
         let found = fs::metadata(&path).ok();
         let id = path.to_str().filter(|_| found.is_none()).unwrap_or_default();
         let neither = || format!("there is no file {id}, and reading it as an id failed");
+        let id = &typed::hex_id(id);
         if path == Path::new(STDIN) || found.is_some_and(|kind| !kind.is_file() && !kind.is_dir()) {
             self.add_pipe(path).await
         } else if let Ok(job) = id.parse() {

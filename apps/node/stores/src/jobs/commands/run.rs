@@ -32,7 +32,8 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn run(link: &Link<'_>, key: &KeyFlag, args: &RunArgs) -> anyhow::Result<()> {
     let job = args.to_job();
     job.check().map_err(|error| Usage(error.to_string()))?;
-    let destination = Destination::new(args.out.as_deref(), link.common.output)?;
+    let heading = job.program.heading().into();
+    let destination = Destination::new(&args.out, link.common.output)?;
     let signals = &mut Signals::catch()?;
     if args.here {
         let local = unless_signalled(signals, NOT_STARTED, LocalFiles::gather(link, args)).await?;
@@ -57,7 +58,7 @@ pub(super) async fn run(link: &Link<'_>, key: &KeyFlag, args: &RunArgs) -> anyho
     }
     let ended = asker.attend(signals, follow::until_succeeded(link, id)).await;
     let (job, size) = ended.map_err(|error| with_repeat(error, args))?;
-    follow::deliver(link, signals, &job, size, &destination).await
+    follow::deliver(link, signals, &job, size, &heading, &destination).await
 }
 
 /// Gives a worker's failure a line that repeats it, if it has none.

@@ -12,8 +12,15 @@ use indicatif::{HumanBytes, HumanCount};
 /// The number of unfinished tasks that `status` lists.
 const MAX_TASKS: usize = 40;
 /// The engine's counters of input that it has left out.
-const SKIPPED: [&str; 5] =
-    ["empty rows", "missing fields", "missing values", "rows above headers", "unfinished lines"];
+const SKIPPED: [&str; 7] = [
+    "bad lines",
+    "empty rows",
+    "missing fields",
+    "missing values",
+    "repeated headers",
+    "rows above headers",
+    "unfinished lines",
+];
 /// The last millisecond that RFC 3339 can express.
 const MAX_TIME: u64 = 253_402_300_799_999;
 
@@ -73,7 +80,13 @@ fn counter((name, value): (&String, &u64)) -> String {
 /// Returns a line for each kind of input that the result doesn't include.
 pub(super) fn skipped(counters: &Counters) -> Vec<String> {
     let skips = counters.iter().filter(|(name, _)| SKIPPED.contains(&name.as_str()));
-    skips.map(|skip| format!("skipped {}", counter(skip))).collect()
+    let mut lines = Vec::from_iter(skips.map(|skip| format!("skipped {}", counter(skip))));
+    lines.extend(
+        counters
+            .get("filtered rows")
+            .map(|rows| format!("--where left out {}", count(*rows as usize, "row"))),
+    );
+    lines
 }
 
 /// Names the nodes whose files a result lacks.
@@ -88,6 +101,7 @@ pub(super) fn gaps(job: &Job) -> Option<String> {
 /// Returns what limits or supports the trust in a result.
 fn caveats(job: &Job) -> Vec<String> {
     let mut lines = Vec::from_iter(gaps(job));
+    lines.extend(job.result.iter().flat_map(|result| &result.notes).map(|note| sanitize(note)));
     for (node, tasks) in &job.outvoted {
         lines.push(format!("node {node} was outvoted in {}", count(*tasks as usize, "task")));
     }
