@@ -1,13 +1,27 @@
 //! Exact decimal numbers.
 
-use std::{cmp::Ordering, fmt};
+use std::{borrow::Cow, cmp::Ordering, fmt};
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
-/// The maximum number of decimals: 10^38 is the largest power of ten in an `i128`.
-const MAX_SCALE: u8 = 38;
+/// The furthest that a number's last digit may be from the point. That of a float is within 340.
+pub(super) const MAX_SCALE: i16 = 400;
+/// The most decimals of a small number that is written without an exponent. 10^38 is also the
+/// largest power of ten in an `i128`.
+const PLAIN_SCALE: i16 = 38;
 /// The minimum number of decimals of a mean.
-const MEAN_SCALE: u8 = 6;
+pub(super) const MEAN_SCALE: i16 = 6;
+const POWERS: [i128; PLAIN_SCALE as usize + 1] = {
+    let mut powers = [1; PLAIN_SCALE as usize + 1];
+    let mut places = 1;
+    while places < powers.len() {
+        powers[places] = 10 * powers[places - 1];
+        places += 1;
+    }
+    powers
+};
+/// Added to an exponent, so that it has three digits and no sign.
+const SORTABLE_BIAS: i16 = 500;
 /// Cells that stand for a missing value, in any case.
 const MISSING: [&[u8]; 8] = [b"", b"NA", b"N/A", b"#N/A", b"NaN", b"null", b"\\N", b"-"];
 
@@ -16,18 +30,16 @@ const MISSING: [&[u8]; 8] = [b"", b"NA", b"N/A", b"#N/A", b"NaN", b"null", b"\\N
 pub(crate) enum FoldError {
     #[error("invalid number {0:?}: expected one like -12.5 or 3e4, or NA for a missing value")]
     NotANumber(String),
-    #[error("number {0} needs more than 38 digits: round it in the map")]
+    #[error("number {0} has more than 38 digits, or an exponent beyond 400: round it")]
     TooManyDigits(String),
-    #[error("overflow: the exact sum needs more than 38 digits: round the values in the map")]
-    Overflow,
 }
 
 /// The number `units / 10^scale`. It prints with the decimals that it was written with, as valid
 /// JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decimal {
-    units: i128,
-    scale: u8,
+    pub(super) units: i128,
+    pub(super) scale: i16,
 }
 
 impl Decimal {
@@ -53,7 +65,7 @@ impl Decimal {
         for (at, byte) in digits.iter().enumerate() {
             match byte {
                 b'0'..=b'9' => units = units * 10 + i64::from(byte - b'0'),
-                b'.' if scale == 0 => scale = (digits.len() - at - 1) as u8,
+                b'.' if scale == 0 => scale = (digits.len() - at - 1) as i16,
                 _ => return None,
             }
         }
@@ -61,44 +73,92 @@ impl Decimal {
     }
 
     fn parse_any(cell: &[u8]) -> Result<Option<Self>, FoldError> {
-        if MISSING.iter().any(|missing| cell.eq_ignore_ascii_case(missing)) {
+        if is_missing(cell) {
             return Ok(None);
         }
         let shown = || String::from_utf8_lossy(&cell[..cell.len().min(60)]).into_owned();
-        let invalid = || FoldError::NotANumber(shown());
-        let (is_negative, rest) = split_sign(cell);
-        let rest = str::from_utf8(rest).map_err(|_| invalid())?;
-        let (mantissa, exponent) = rest.split_once(['e', 'E']).unwrap_or((rest, "0"));
-        let exponent: i32 = exponent.parse().map_err(|_| invalid())?;
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let mut digits = whole.bytes().chain(fraction.bytes());
-        if matches!(mantissa, "" | ".") || !digits.clone().all(|byte| byte.is_ascii_digit()) {
-            return Err(invalid());
-        }
-        let units = digits.try_fold(0_i128, |units, digit| {
-            units.checked_mul(10)?.checked_add(i128::from(digit - b'0'))
-        });
+        let (is_negative, mut digits, scale) =
+            split_digits(cell).ok_or_else(|| FoldError::NotANumber(shown()))?;
+        let units = digits
+            .try_fold(0_i128, |units, digit| units.checked_mul(10)?.checked_add(digit.into()));
         let units = units.map(|units| if is_negative { -units } else { units });
-        let scale = fraction.len() as i64 - i64::from(exponent);
         let number = units.and_then(|units| Self::new(units, scale));
         number.map(Some).ok_or_else(|| FoldError::TooManyDigits(shown()))
     }
 
+    /// A whole number keeps its exponent only if its digits don't fit.
     fn new(units: i128, scale: i64) -> Option<Self> {
-        let places = u8::try_from(scale.unsigned_abs()).ok().filter(|count| *count <= MAX_SCALE)?;
-        match scale < 0 {
-            true => Some(Self { units: units.checked_mul(power(places))?, scale: 0 }),
-            false => Some(Self { units, scale: places }),
-        }
+        let scale = (scale.abs() <= MAX_SCALE.into()).then_some(scale as i16)?;
+        let number = Self { units, scale };
+        let scale = scale.max(0);
+        Some(number.units_at(scale).map_or(number, |units| Self { units, scale }))
+    }
+
+    /// Whether it is written without an exponent.
+    pub(super) const fn is_plain(self) -> bool {
+        matches!(self.scale, 0..=PLAIN_SCALE)
     }
 
     /// Returns the units at a scale that is at least this number's, unless they overflow.
     #[inline]
-    fn units_at(self, scale: u8) -> Option<i128> {
+    fn units_at(self, scale: i16) -> Option<i128> {
         match scale - self.scale {
             0 => Some(self.units),
-            places => self.units.checked_mul(power(places)),
+            _ if self.units == 0 => Some(0),
+            places => self.units.checked_mul(*POWERS.get(places as usize)?),
         }
+    }
+
+    /// Compares by value alone.
+    #[inline]
+    pub(super) fn compare(self, other: Self) -> Ordering {
+        let scale = self.scale.max(other.scale);
+        match (self.units_at(scale), other.units_at(scale)) {
+            (Some(ours), Some(theirs)) => ours.cmp(&theirs),
+            // The number that overflows is further from zero.
+            (None, _) => self.units.cmp(&0),
+            (_, None) => 0.cmp(&other.units),
+        }
+    }
+
+    /// Returns the one form of this value that has no needless zeros.
+    pub(crate) fn trimmed(self) -> Self {
+        let Self { mut units, mut scale } = self;
+        while scale != 0 && scale > -MAX_SCALE && units % 10 == 0 {
+            units /= 10;
+            scale -= 1;
+        }
+        Self { units, scale }
+    }
+
+    /// Appends a form whose bytes order as the values do: the sign, the exponent and the digits.
+    /// Those of a negative number are inverted, and end with a byte above all digits.
+    pub(crate) fn push_sortable(self, out: &mut Vec<u8>) {
+        let digits = self.units.unsigned_abs().to_string();
+        let exponent = SORTABLE_BIAS + digits.len() as i16 - self.scale;
+        let exponent = [100, 10, 1].map(|place| b'0' + (exponent / place % 10) as u8);
+        let bytes = exponent.into_iter().chain(digits.trim_end_matches('0').bytes());
+        match self.units.signum() {
+            0 => out.push(b'O'),
+            1 => out.extend([b'P'].into_iter().chain(bytes)),
+            _ => out.extend([b'N'].into_iter().chain(bytes.map(invert)).chain([b'~'])),
+        }
+    }
+
+    /// Parses what [`push_sortable`](Self::push_sortable) wrote.
+    pub(crate) fn from_sortable(text: &[u8]) -> Option<Self> {
+        let (sign, bytes) = match text {
+            b"O" => return Some(Self::default()),
+            [b'P', rest @ ..] => (1, Cow::Borrowed(rest)),
+            [b'N', rest @ .., b'~'] => (-1, rest.iter().copied().map(invert).collect()),
+            _ => return None,
+        };
+        let (exponent, digits) = str::from_utf8(&bytes).ok()?.split_at_checked(3)?;
+        let scale =
+            i64::from(SORTABLE_BIAS) + digits.len() as i64 - exponent.parse::<i64>().ok()?;
+        let number = Self { units: digits.parse().ok()?, scale: scale.try_into().ok()? };
+        let scale = number.scale.max(-MAX_SCALE);
+        Self::new(number.units_at(scale)?.checked_mul(sign)?, scale.into())
     }
 
     #[inline]
@@ -114,7 +174,7 @@ impl Decimal {
         let mut units = self.units / count;
         let mut rest = self.units % count;
         let mut scale = self.scale;
-        while scale < MEAN_SCALE && units.unsigned_abs() < power(MAX_SCALE - 1).unsigned_abs() {
+        while scale < MEAN_SCALE && units.unsigned_abs() < power(PLAIN_SCALE - 1).unsigned_abs() {
             units = units * 10 + rest * 10 / count;
             rest = rest * 10 % count;
             scale += 1;
@@ -131,8 +191,54 @@ const fn split_sign(cell: &[u8]) -> (bool, &[u8]) {
     }
 }
 
-const fn power(places: u8) -> i128 {
-    10_i128.pow(places as u32)
+const fn power(places: i16) -> i128 {
+    POWERS[places as usize]
+}
+
+const fn invert(digit: u8) -> u8 {
+    (b'0' + b'9').wrapping_sub(digit)
+}
+
+/// Whether a cell is empty, `NA` or the like.
+pub(crate) fn is_missing(cell: &[u8]) -> bool {
+    MISSING.iter().any(|missing| cell.trim_ascii().eq_ignore_ascii_case(missing))
+}
+
+/// Writes JSON's `7.0` and `7e0` as `7`. Leaves all but numbers as they are.
+pub(crate) fn plain_number(json: &str) -> Cow<'_, str> {
+    let is_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+    if is_number
+        && json.contains(['.', 'e', 'E', '-'])
+        && let Ok(Some(number)) = Decimal::parse(json.as_bytes())
+    {
+        return number.trimmed().to_string().into();
+    }
+    json.into()
+}
+
+/// Returns whether a number is negative, the values of its digits, and its scale.
+pub(super) fn split_digits(text: &[u8]) -> Option<(bool, impl Iterator<Item = u8>, i64)> {
+    let (is_negative, rest) = split_sign(text);
+    let rest = str::from_utf8(rest).ok()?;
+    let (mantissa, exponent) = rest.split_once(['e', 'E']).unwrap_or((rest, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits = whole.bytes().chain(fraction.bytes());
+    if matches!(mantissa, "" | ".") || !digits.clone().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
+    Some((is_negative, digits.map(|digit| digit - b'0'), scale))
+}
+
+/// Writes `units / 10^scale`, with an exponent in place of many zeros.
+pub(super) fn write_digits(f: &mut fmt::Formatter<'_>, units: &str, scale: i16) -> fmt::Result {
+    let (sign, digits) = units.split_at(units.starts_with('-').into());
+    let before_point = digits.len() as i64 - i64::from(scale);
+    let is_plain = scale >= 0 && before_point > 0;
+    let (whole, fraction) = digits.split_at(if is_plain { before_point as usize } else { 1 });
+    let point = if fraction.is_empty() { "" } else { "." };
+    write!(f, "{sign}{whole}{point}{fraction}")?;
+    if is_plain { Ok(()) } else { write!(f, "e{}", before_point - 1) }
 }
 
 /// Orders by value, and equal values by their decimals, so that extremes don't depend on the order
@@ -140,13 +246,7 @@ const fn power(places: u8) -> i128 {
 impl Ord for Decimal {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let scale = self.scale.max(other.scale);
-        match (self.units_at(scale), other.units_at(scale)) {
-            (Some(ours), Some(theirs)) => ours.cmp(&theirs).then(self.scale.cmp(&other.scale)),
-            // The number that overflows is further from zero.
-            (None, _) => self.units.cmp(&0),
-            (_, None) => 0.cmp(&other.units),
-        }
+        self.compare(*other).then(self.scale.cmp(&other.scale))
     }
 }
 
@@ -167,11 +267,13 @@ impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.scale == 0 {
             return self.units.fmt(f);
+        } else if !self.is_plain() {
+            return write_digits(f, &self.units.to_string(), self.scale);
         }
         let sign = if self.units < 0 { "-" } else { "" };
         let whole = (self.units / power(self.scale)).abs();
         let fraction = (self.units % power(self.scale)).abs();
-        write!(f, "{sign}{whole}.{fraction:0width$}", width = usize::from(self.scale))
+        write!(f, "{sign}{whole}.{fraction:0width$}", width = self.scale as usize)
     }
 }
 
@@ -190,7 +292,7 @@ impl<C> Encode<C> for Decimal {
 
 impl<C> Decode<'_, C> for Decimal {
     fn decode(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Self, decode::Error> {
-        let (scale, high, low): (u8, u64, u64) = decoder.decode()?;
+        let (scale, high, low): (i16, u64, u64) = decoder.decode()?;
         let zigzag = u128::from(high) << 64 | u128::from(low);
         let units = (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed();
         Self::new(units, scale.into()).ok_or_else(|| decode::Error::message("too many decimals"))
