@@ -41,11 +41,17 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `condition` | comparing a field with a value |
-//! | `pipeline` | a pipeline's description and signature |
+//! | `window` | how events are grouped by time |
+//! | `format` | how events are written |
+//! | `pipeline` | a pipeline's description |
+//! | `checks` | refusing settings |
+//! | `signed` | a pipeline's signature, and what older releases see of it |
 //! | `status` | a pipeline's progress |
 //! | `proto` | all decisions: events, windows, the journal's records, who runs what |
 //! | `catalog` | what the broker stores |
+//! | `marks` | where pauses closed windows, for replays |
+//! | `chain` | reading the state of the pipelines that feed another |
+//! | `sources` | finding or widening the source's stream |
 //! | `lifecycle` | creating and deleting |
 //! | `report` | reading a status |
 //! | `metrics` | the `aether_pipeline_*` metrics |
@@ -56,26 +62,37 @@
 //! | `handle` | the public handle |
 
 mod catalog;
-mod condition;
+mod chain;
+mod checks;
+mod format;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
 mod handle;
 mod host;
 mod lifecycle;
 mod mapper;
+mod marks;
 mod metrics;
 mod pipeline;
 mod proto;
 mod publisher;
 mod report;
 mod runner;
+mod signed;
+mod sources;
 mod status;
 #[cfg(test)]
 mod tests;
+mod window;
+
+pub use aether_tables::{Hints, time::Period};
 
 pub use self::{
-    condition::Condition,
+    format::EventFormat,
     handle::Pipelines,
-    pipeline::{Output, Pipeline, SUBJECT_FIELD, SignedPipeline, Window},
-    status::{Counts, PartState, PartStatus, PipelineStatus},
+    pipeline::{Output, Pipeline, SUBJECT_FIELD},
+    signed::SignedPipeline,
+    status::{Counts, PartState, PartStatus, PipelineStatus, Warning},
+    window::Window,
 };
+pub use crate::condition::Condition;

@@ -5,6 +5,7 @@
 //! | `pipelines` | one record that lists all: a pipeline exists while it is listed |
 //! | `pipeline.ID.signed` | the signed settings |
 //! | `pipeline.ID.PART` | a part's snapshot and steps |
+//! | `marks.HASH.PART` | where pauses closed windows, for all pipelines with these settings |
 //!
 //! Each part also has a task, in a queue that only members that may run it lease from.
 
@@ -15,8 +16,8 @@ use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    pipeline::SignedPipeline,
     proto::{Progress, Record},
+    signed::SignedPipeline,
 };
 use crate::{
     error::Error,

@@ -3,7 +3,8 @@
 pub use super::proto::fuzz::event;
 use super::{
     catalog::{Listing, PartId},
-    pipeline::{Pipeline, SignedPipeline},
+    pipeline::Pipeline,
+    signed::SignedPipeline,
 };
 use crate::ids::round_trip;
 

@@ -15,8 +15,9 @@ use super::{
     host::{self, Host},
     lifecycle,
     metrics::Metrics,
-    pipeline::{Output, Pipeline, SignedPipeline},
+    pipeline::{Output, Pipeline},
     report,
+    signed::SignedPipeline,
     status::PipelineStatus,
 };
 use crate::{

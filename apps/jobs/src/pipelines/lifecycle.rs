@@ -5,14 +5,16 @@ use std::time::Duration;
 use aether_mesh::Clock;
 use aether_queue::{
     Broker, Rule,
-    streams::{Retention, Start, StreamConfig, StreamStatus, patterns_overlap},
+    streams::{Start, StreamStatus},
 };
 use tokio::time::timeout;
 
 use super::{
     catalog::{self, Catalog, Listing, PartId, found},
-    pipeline::{Output, Pipeline, SignedPipeline},
+    pipeline::{Output, Pipeline},
     proto::{Part, Position, Record},
+    signed::SignedPipeline,
+    sources::{self, bounded_stream},
 };
 use crate::{
     error::{Error, require},
@@ -22,8 +24,6 @@ use crate::{
 };
 
 const MAX_PIPELINES: usize = 256;
-/// The size at which a stream that is created here drops its oldest messages.
-const MAX_STREAM_BYTES: u64 = 1 << 30;
 
 fn check_room(catalog: &Catalog, name: &str) -> Result<(), Error> {
     if catalog.contains_key(name) {
@@ -44,7 +44,8 @@ pub(super) async fn create(
     lease: Duration,
 ) -> Result<(), Error> {
     check_room(&catalog::read(broker).await?, &pipeline.name)?;
-    let source = open_source(broker, &pipeline.from).await?;
+    let source = sources::open(broker, &pipeline.from).await?;
+    sources::check(broker, &source.name, pipeline).await?;
     let first_record = Part::first_record(start(broker, &source, pipeline.since).await?);
     create_output(broker, pipeline).await?;
     // The tasks come first: if this node dies before the pipeline is listed, they clean up.
@@ -64,39 +65,6 @@ pub(super) async fn create(
         Ok(())
     };
     catalog::edit(broker, list).await
-}
-
-fn bounded_stream(broker: &Broker, subjects: &[String]) -> Result<StreamConfig, Error> {
-    let mut config = StreamConfig::new(subjects);
-    config.max_bytes = Some((broker.status()?.quota / 8).clamp(1, MAX_STREAM_BYTES));
-    Ok(config)
-}
-
-/// Finds the stream that stores some subjects, or creates it.
-async fn open_source(broker: &Broker, from: &str) -> Result<StreamStatus, Error> {
-    let mut streams: Vec<_> = broker.streams().await?.into_iter().map(|(one, _)| one).collect();
-    streams.retain(|one| one.config.subjects.iter().any(|stored| patterns_overlap(stored, from)));
-    require(streams.len() < 2, || {
-        let [one, other] = [&streams[0].name, &streams[1].name];
-        format!("--from {from} matches the streams {one} and {other}: narrow it to one")
-    })?;
-    let Some(stream) = streams.pop() else {
-        // Such a stream would store the replies and requests of NATS clients.
-        require(!from.starts_with(['*', '>', '$', '_']), || {
-            format!("no stream stores {from}: create one, or start --from with a plain word")
-        })?;
-        let name = from.replace('*', "ANY").replace('>', "ALL").replace(['.', '/', '\\'], "_");
-        let config = bounded_stream(broker, &[from.to_owned()])?;
-        return Ok(broker.create_stream(&format!("EVENTS_{name}"), config).await?.status().await?);
-    };
-    require(stream.config.retention == Retention::Limits, || {
-        format!(
-            "stream {} keeps messages only for its consumers, so the pipeline would miss some: use \
-             a stream with the retention \"limits\"",
-            stream.name
-        )
-    })?;
-    Ok(stream)
 }
 
 async fn start(

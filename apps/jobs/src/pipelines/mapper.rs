@@ -5,7 +5,10 @@ use std::{fs, io};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use super::{pipeline::Pipeline, proto::MAX_MAPPED_BYTES};
+use super::{
+    pipeline::Pipeline,
+    proto::{MAX_MAPPED_BYTES, Mapped},
+};
 use crate::{
     engine::{Engine, SourceFile, Task},
     error::Error,
@@ -57,19 +60,21 @@ impl Mapper {
         Ok(Self { engine, program, files, _folder })
     }
 
-    /// Returns what the map prints, or `None` if that is too much. Blocks.
-    pub(super) fn run(
-        &self,
-        input: &[u8],
-        cancel: &CancellationToken,
-    ) -> Result<Option<Vec<u8>>, Error> {
+    /// Runs the map. Blocks.
+    pub(super) fn run(&self, input: &[u8], cancel: &CancellationToken) -> Result<Mapped, Error> {
         let mut output = Bounded(Some(Vec::new()));
         let task = Task::new(&self.program, &self.files, cancel);
         match self.engine.map_bytes(&task, input, &mut output) {
             Err(error) if output.0.is_some() => {
-                Err(Error::Invalid(format!("{error}\n{}", error.stderr).trim_end().to_owned()))
+                let reason = format!("{error}\n{}", error.stderr).trim_end().to_owned();
+                // A program that is missing is no line's fault.
+                let is_missing = error.is_permanent && self.program.has_commands();
+                match is_missing || cancel.is_cancelled() {
+                    true => Err(Error::Invalid(reason)),
+                    false => Ok(Mapped::Failed(reason)),
+                }
             }
-            _ => Ok(output.0),
+            _ => Ok(output.0.map_or(Mapped::TooMuch, Mapped::Printed)),
         }
     }
 }

@@ -1,93 +1,21 @@
-//! A pipeline's description, and its signed form.
+//! A pipeline's description.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    path::Path,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
-use aether_core::{Domain, SecretKey};
-use aether_queue::streams::{is_valid_pattern, patterns_overlap};
-use humantime::format_duration;
+use aether_tables::time::{Grid, TimeError, Times};
 use minicbor::{Decode, Encode};
 use regex::bytes::Regex;
 
-use super::condition::Condition;
-use crate::{
-    error::{Error, require},
-    ids::{JobId, Key, decode, encode},
-    permission::Signed,
-    program::{Fold, Map},
+use super::{
+    format::EventFormat,
+    window::{MAX_DURATION, Window},
 };
+use crate::{condition::Condition, error::Error, fold::Fold, program::Map};
 
-const PIPELINE: Domain = Domain::new("aether 2026-12 pipeline v1");
+/// The start of the name of the stream with a pipeline's outputs.
+pub(super) const STREAM_PREFIX: &str = "PIPELINE_";
 /// The name of the field that stands for the subject of an event's message.
 pub const SUBJECT_FIELD: &str = "@subject";
-/// The maximum number of keys, of values, and of conditions.
-const MAX_FIELDS: usize = 16;
-const MAX_PARTS: u32 = 16;
-/// The maximum number of sliding windows that contain one event.
-const MAX_OVERLAP: u128 = 3600;
-const MAX_MEMORY: u64 = 256 << 20;
-const MAX_BYTES: usize = 256 << 10;
-const MAX_DURATION: Duration = Duration::from_secs(3660 * 24 * 3600);
-
-/// How events are grouped by time. A window includes its start, but not its end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
-#[rustfmt::skip]
-pub enum Window {
-    /// Windows of this length, one after the other since 1970 in UTC.
-    #[n(0)] Tumbling(#[n(0)] Duration),
-    /// Windows that overlap.
-    #[n(1)] Sliding {
-        /// The length of a window: a multiple of `every`.
-        #[n(0)] length: Duration,
-        /// The time between the starts of two windows.
-        #[n(1)] every: Duration,
-    },
-    /// A key's window ends when it has had no event for this long.
-    #[n(2)] Session(#[n(0)] Duration),
-}
-
-impl Window {
-    /// Returns the length, or a session's gap.
-    pub(super) const fn length(self) -> Duration {
-        let (Self::Tumbling(length) | Self::Sliding { length, .. } | Self::Session(length)) = self;
-        length
-    }
-
-    pub(super) const fn every(self) -> Duration {
-        if let Self::Sliding { every, .. } = self { every } else { self.length() }
-    }
-
-    fn check(self) -> Result<(), Error> {
-        let is_valid = |time: Duration| {
-            !time.is_zero() && time <= MAX_DURATION && time.as_nanos().is_multiple_of(1_000_000)
-        };
-        require(is_valid(self.length()) && is_valid(self.every()), || {
-            format!("invalid {self}: use whole milliseconds, from 1ms to 10 years")
-        })?;
-        let length = self.length().as_millis();
-        let every = self.every().as_millis();
-        require(length.is_multiple_of(every) && length / every <= MAX_OVERLAP, || {
-            format!("invalid {self}: --window must be 1 to {MAX_OVERLAP} whole times --every")
-        })
-    }
-}
-
-impl fmt::Display for Window {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let length = format_duration(self.length());
-        let every = format_duration(self.every());
-        match self {
-            Self::Tumbling(_) => write!(f, "windows of {length}"),
-            Self::Sliding { .. } => write!(f, "windows of {length} every {every}"),
-            Self::Session(_) => write!(f, "sessions with a gap of {length}"),
-        }
-    }
-}
 
 /// One of the two things that a pipeline publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,16 +64,35 @@ pub struct Pipeline {
     #[n(13)] pub folds: Vec<Fold>,
     /// How long a window waits for events that are out of order. Default: 1 second.
     #[n(14)] pub delay: Duration,
-    /// After this long without an event, all windows of the past close. Default: 1 minute.
+    /// After this long without an event, all windows of the past close, unless it is
+    /// [`NEVER`](Self::NEVER). Default: 1 minute.
     #[n(15)] pub idle: Duration,
     /// The number of parts, up to 16, which spread over the members. Each subject belongs to one
     /// part, and each part has its own windows. Default: 1.
     #[n(16)] pub parts: u32,
     /// The size of its open windows at which a part stops, up to 256 MiB. Default: 64 MiB.
     #[n(17)] pub memory: u64,
+    /// How events are written. Default: as JSON, if any field is named.
+    #[n(18)] pub format: Option<EventFormat>,
+    /// How times are written: a pattern of `strptime`, `unix`, `unix-ms`, `unix-us`, `unix-ns` or
+    /// `excel`. Default: in any form that has only one meaning.
+    #[n(19)] pub time_format: Option<String>,
+    /// The zone of the windows, and of times without an offset, such as `Europe/Berlin`.
+    #[n(20)] pub time_zone: Option<String>,
+    /// Keeps only this many keys of each window: the greatest by the first fold, or by the count.
+    #[n(21)] pub top: Option<u32>,
+    /// Whether a line on which the map fails is rejected. Otherwise it is tried until it succeeds.
+    #[cbor(n(22), with = "if_on", has_nil)] pub skips_bad_lines: bool,
+}
+
+fn invalid(error: TimeError) -> Error {
+    Error::Invalid(error.to_string())
 }
 
 impl Pipeline {
+    /// The [`idle`](Self::idle) with which only events close windows, and the clock never does.
+    pub const NEVER: Duration = MAX_DURATION;
+
     /// Returns a pipeline that passes on every event of some subjects.
     pub fn new(name: &str, from: &str) -> Self {
         Self {
@@ -167,12 +114,17 @@ impl Pipeline {
             idle: Duration::from_secs(60),
             parts: 1,
             memory: 64 << 20,
+            format: None,
+            time_format: None,
+            time_zone: None,
+            top: None,
+            skips_bad_lines: false,
         }
     }
 
     /// Returns the name of the stream that stores the outputs.
     pub fn stream(&self) -> String {
-        format!("PIPELINE_{}", self.name)
+        format!("{STREAM_PREFIX}{}", self.name)
     }
 
     /// Returns the pattern that matches an output of all parts.
@@ -190,6 +142,31 @@ impl Pipeline {
         matches!(self.map, Some(Map::Command(_)))
     }
 
+    pub(super) const fn has_sessions(&self) -> bool {
+        matches!(self.window, Some(Window::Session(_)))
+    }
+
+    /// Whether a pause can close windows.
+    pub(super) fn uses_clock(&self) -> bool {
+        self.idle != Self::NEVER
+    }
+
+    pub(super) fn times(&self) -> Result<Times, Error> {
+        let times = Times::new(self.time_format.as_deref(), self.time_zone.as_deref());
+        let times = times.map_err(invalid)?;
+        Ok(if self.format.is_none() { times.with_small_numbers() } else { times })
+    }
+
+    /// Returns the times at which windows start, unless they are sessions.
+    pub(super) fn grid(&self) -> Result<Option<Grid>, Error> {
+        Ok(Some(match self.window {
+            None | Some(Window::Session(_)) => return Ok(None),
+            Some(Window::Calendar(period)) => self.times()?.calendar(period),
+            Some(window) if self.time_zone.is_none() => Grid::fixed(window.every()),
+            Some(window) => self.times()?.steps(window.every()).map_err(invalid)?,
+        }))
+    }
+
     /// Returns the fields that are read: those of the conditions, the time, keys and values.
     pub(super) fn fields(&self) -> impl Iterator<Item = &String> {
         let compared = self.conditions.iter().map(|condition| &condition.field);
@@ -198,7 +175,8 @@ impl Pipeline {
 
     /// Whether an event is a time, a key and a value with tabs between them.
     pub(super) fn is_tabbed(&self) -> bool {
-        self.map.is_some() && self.window.is_some() && self.fields().next().is_none()
+        let has_fields = self.format.is_some() || self.fields().next().is_some();
+        self.map.is_some() && self.window.is_some() && !has_fields
     }
 
     /// Returns the names of the keys in a result.
@@ -220,151 +198,44 @@ impl Pipeline {
         names
     }
 
+    /// Returns the names of all fields of a window's result.
+    pub(super) fn result_names(&self) -> Vec<String> {
+        let fixed = ["start", "end"].into_iter().chain(self.key_names()).chain(["count"]);
+        let folds = self.fold_names().into_iter().map(|(name, ..)| name);
+        fixed.map(str::to_owned).chain(folds).collect()
+    }
+
     pub(super) fn regex(&self) -> Result<Option<Regex>, Error> {
         let regex = self.grep.as_deref().map(Regex::new).transpose();
         regex.map_err(|error| Error::Invalid(format!("invalid --grep: {error}")))
     }
-
-    /// Checks the settings.
-    ///
-    /// # Errors
-    /// One is invalid, or would have no effect.
-    pub fn check(&self) -> Result<(), Error> {
-        require((1..=MAX_PARTS).contains(&self.parts), || {
-            format!("invalid --parts {}: use 1 to {MAX_PARTS}", self.parts)
-        })?;
-        require((1..=MAX_MEMORY).contains(&self.memory), || {
-            format!("invalid --memory of {} bytes: use 1 byte to 256 MiB", self.memory)
-        })?;
-        let bytes = encode(self).len();
-        require(bytes <= MAX_BYTES, || {
-            format!("pipeline too large: {bytes} bytes with its files, the limit is 256 KiB")
-        })?;
-        let count = self.by.len().max(self.values.len()).max(self.conditions.len());
-        require(count <= MAX_FIELDS, || {
-            format!("{count} fields in --by, --value or --where: the limit is {MAX_FIELDS}")
-        })?;
-        for field in self.fields() {
-            require((1..=128).contains(&field.len()), || {
-                format!("invalid field name {field:?}: use 1 to 128 bytes")
-            })?;
-        }
-        self.regex()?;
-        self.check_names()?;
-        self.check_map()?;
-        self.check_window()
-    }
-
-    fn check_names(&self) -> Result<(), Error> {
-        let Self { name, from, to, .. } = self;
-        let is_plain =
-            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        require(is_plain && (1..=64).contains(&name.len()), || {
-            format!("invalid pipeline name {name:?}: use 1 to 64 letters, digits, - and _")
-        })?;
-        let is_subject = |subject: &str| is_valid_pattern(subject) && subject.len() <= 200;
-        require(is_subject(from), || {
-            format!(
-                "invalid --from {from:?}: expected subjects such as 'sensors.>', up to 200 bytes"
-            )
-        })?;
-        require(is_subject(to) && !to.contains(['*', '>']) && !to.starts_with(['$', '_']), || {
-            format!(
-                "invalid --to {to:?}: expected one subject such as stats.rooms, up to 200 bytes"
-            )
-        })?;
-        require(self.parts == 1 || from.contains(['*', '>']), || {
-            format!("--parts splits by subject, but {from} is only one: use a wildcard in --from")
-        })?;
-        let is_read = |output| patterns_overlap(from, &self.subjects(output));
-        require(!is_read(Output::Results) && !is_read(Output::Rejected), || {
-            format!("the pipeline would read its own output {to}: choose a --to outside {from}")
-        })
-    }
-
-    fn check_map(&self) -> Result<(), Error> {
-        require(
-            self.has_commands() || (self.files.is_empty() && self.ok_statuses.is_empty()),
-            || "--with and --ok-status are for a command: add --map".into(),
-        )?;
-        for name in self.files.keys() {
-            require(Path::new(name).file_name() == Some(name.as_ref()), || {
-                format!("invalid file name {name:?}: expected one without a folder")
-            })?;
-        }
-        let Some(map) = &self.map else { return Ok(()) };
-        require(matches!(map, Map::Command(_) | Map::Function(_)), || {
-            format!("invalid map {map:?}: a pipeline takes a command or a function")
-        })?;
-        require(self.fields().all(|field| field != SUBJECT_FIELD), || {
-            format!("the lines of a map have no {SUBJECT_FIELD}: use a field of the event")
-        })?;
-        require(self.window.is_none() || self.time.is_some() || self.is_tabbed(), || {
-            "the lines of a map have no time of arrival: name a field with --time".into()
-        })
-    }
-
-    fn check_window(&self) -> Result<(), Error> {
-        let Some(window) = self.window else {
-            let is_filter = self.fields().count() == self.conditions.len() && self.folds.is_empty();
-            return require(is_filter, || {
-                "--time, --by, --value and --fold are for windows: add --window or --session".into()
-            });
-        };
-        window.check()?;
-        let longest = self.delay.max(self.idle);
-        require(longest <= MAX_DURATION, || {
-            format!("invalid --delay or --idle {}: the limit is 10 years", format_duration(longest))
-        })?;
-        let folds = self.fold_names();
-        require(self.is_tabbed() || folds.is_empty() == self.values.is_empty(), || {
-            "--value and a --fold other than count need each other, as in --value celsius --fold \
-             mean"
-                .into()
-        })?;
-        let mut names = BTreeSet::from(["start", "end", "count"]);
-        for name in self.key_names().into_iter().chain(folds.iter().map(|(name, ..)| &**name)) {
-            require(names.insert(name), || {
-                format!(
-                    "a result would have the field {name:?} twice: drop one, or rename it by --map"
-                )
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Signs the pipeline with a person's key, for an id from
-    /// [`Pipelines::prepare`](super::Pipelines::prepare).
-    pub fn sign(&self, id: JobId, key: &SecretKey) -> SignedPipeline {
-        SignedPipeline(Signed::new(PIPELINE, &(id, self), key))
-    }
 }
 
-/// A pipeline with a person's signature, which each member checks before it runs a part.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(transparent)]
-pub struct SignedPipeline(#[n(0)] Signed);
+/// Encodes a switch only if it is on, so that a pipeline without it keeps its bytes.
+mod if_on {
+    use minicbor::{
+        Decoder, Encoder,
+        decode::Error,
+        encode::{Error as EncodeError, Write},
+    };
 
-impl SignedPipeline {
-    pub(super) const fn key(&self) -> Key {
-        self.0.key
+    pub(super) fn encode<C, W: Write>(
+        is_on: &bool,
+        encoder: &mut Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), EncodeError<W::Error>> {
+        encoder.bool(*is_on)?.ok()
     }
 
-    /// Verifies the signature, but not the settings.
-    pub(super) fn open(&self) -> Result<(JobId, Pipeline), Error> {
-        self.0.open(PIPELINE)
+    pub(super) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<bool, Error> {
+        Ok(decoder.decode::<Option<bool>>()? == Some(true))
     }
 
-    /// Encodes this for another process.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        encode(self)
+    pub(super) const fn is_nil(is_on: &bool) -> bool {
+        !*is_on
     }
 
-    /// Decodes the output of [`to_bytes`](Self::to_bytes), without verifying it.
-    ///
-    /// # Errors
-    /// The bytes are malformed.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        decode("signed pipeline", bytes)
+    pub(super) const fn nil() -> Option<bool> {
+        Some(false)
     }
 }

@@ -5,12 +5,19 @@
 //! the map isn't deterministic. The outputs follow from the journal alone, and are numbered. They
 //! are published before the next entry, so a successor has only the last entry's left to finish.
 
+mod access_log;
 mod balance;
+mod batch;
 mod events;
+mod follower;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
+mod keys;
 mod records;
+mod results;
 mod source;
+mod span;
+mod table;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -22,13 +29,18 @@ use minicbor::bytes::ByteVec;
 
 pub(super) use self::{
     balance::{Held, worth_taking},
-    records::{Position, Progress, Record},
+    follower::{Stage, StagePart, leader},
+    records::{Mark, Position, Progress, Record},
     source::{Page, SourceMessage},
+    time::{BEFORE_ALL, Now},
 };
 use self::{
+    batch::{Batch, Folded},
     events::Rules,
+    follower::{Follower, Reach, is_behind},
     records::Entry,
-    source::{Line, lines},
+    results::Results,
+    source::{belongs_to, lines},
     time::millis,
     windows::Windows,
 };
@@ -65,15 +77,6 @@ impl Limits {
     };
 }
 
-/// The time, in milliseconds.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Now {
-    /// Since 1970.
-    pub(super) wall: i64,
-    /// Since the part was recovered. So the time in which nobody ran it isn't taken for quiet.
-    pub(super) running: i64,
-}
-
 /// Numbered messages of one output.
 #[derive(Debug)]
 pub(super) struct Outbox {
@@ -95,6 +98,8 @@ impl Outbox {
 pub(super) enum Action {
     /// Append a record, unless another writer has appended one.
     Append(Record),
+    /// Store a mark, for the pages of all parts with these settings.
+    Remember(Mark),
     /// Remove the records before the last entry.
     Purge,
     /// Publish those of the messages that aren't published yet.
@@ -105,12 +110,24 @@ pub(super) enum Action {
     Stop(String),
 }
 
-/// Runs the map on some lines. Returns `None` if it prints more than [`MAX_MAPPED_BYTES`].
-pub(super) type RunMap<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, Error>;
+/// What became of some lines in the map.
+#[derive(Debug)]
+pub(super) enum Mapped {
+    Printed(Vec<u8>),
+    /// It printed more than [`MAX_MAPPED_BYTES`].
+    TooMuch,
+    /// It failed for this reason, which may be in a line.
+    Failed(String),
+}
+
+/// Runs the map on some lines.
+pub(super) type RunMap<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Mapped, Error>;
 
 #[derive(Debug)]
 pub(super) struct Part {
     rules: Rules,
+    results: Results,
+    follower: Follower,
     number: u32,
     limits: Limits,
     progress: Progress,
@@ -123,6 +140,8 @@ pub(super) struct Part {
     owes_step: bool,
     /// When an event last counted.
     active: i64,
+    /// The most lines of the next batch. It is halved if the map fails, and then grows again.
+    batch_lines: usize,
 }
 
 impl Part {
@@ -142,6 +161,8 @@ impl Part {
     ) -> Result<Self, Error> {
         let mut part = Self {
             rules: Rules::new(pipeline)?,
+            results: Results::new(pipeline)?,
+            follower: Follower::default(),
             number,
             limits,
             progress: Progress::default(),
@@ -150,6 +171,7 @@ impl Part {
             journal_bytes: journal.iter().map(|record| RECORD_OVERHEAD + record.bytes.len()).sum(),
             owes_step: true,
             active: 0,
+            batch_lines: limits.lines_per_step,
         };
         let expected = journal.last().map(|record| record.progress);
         for bytes in records::join(journal) {
@@ -159,7 +181,8 @@ impl Part {
                 part.actions = part.apply(entry).collect();
             }
         }
-        if expected != Some(part.progress) {
+        let signs = part.progress.signs;
+        if expected.map(|progress| Progress { signs, ..progress }) != Some(part.progress) {
             return Err(Error::Invalid("the pipeline's journal is incomplete".into()));
         }
         Ok(part)
@@ -167,6 +190,10 @@ impl Part {
 
     pub(super) const fn position(&self) -> Position {
         self.progress.position
+    }
+
+    pub(super) fn has_open_windows(&self) -> bool {
+        !self.windows.spans.is_empty()
     }
 
     pub(super) fn next_action(&mut self) -> Action {
@@ -197,9 +224,10 @@ impl Part {
     pub(super) fn clock_watermark(&self, now: Now) -> Option<i64> {
         let Pipeline { delay, idle, .. } = self.rules.pipeline;
         let time = match now.running - self.active {
+            quiet if quiet < QUIET_MS || !self.rules.pipeline.uses_clock() => return None,
             quiet if quiet >= millis(idle) => now.wall,
-            // Going on from the last event spares a replay of old events that pauses.
-            quiet if quiet >= QUIET_MS => now.wall.min(self.progress.latest? + quiet),
+            // The clock says nothing about how far a sender of old events has got.
+            quiet if self.progress.is_live() => now.wall.min(self.progress.latest? + quiet),
             _ => return None,
         };
         Some(time - millis(delay)).filter(|watermark| self.windows.is_due(*watermark))
@@ -207,46 +235,101 @@ impl Part {
 
     /// Takes a step, with a page that was read after `now`.
     pub(super) fn read(&mut self, mut page: Page, now: Now, map: RunMap<'_>) -> Result<(), Error> {
-        page.messages.iter_mut().for_each(SourceMessage::normalize);
-        let mut step = self.fold(&page, map)?;
+        let marked = page.apply_marks();
+        for message in &mut page.messages {
+            if belongs_to(&message.subject, &self.rules.pipeline, self.number) {
+                self.rules.prepare(message);
+            }
+        }
+        if let Some(chain) = &page.chain {
+            self.follower.chain.clone_from(chain);
+        }
+        let watermark = self.progress.watermark.max(marked);
+        let Folded { mut step, needs_mark, reached } = self.fold(&page, watermark, map)?;
+        if let Some(watermark) = watermark.filter(|_| needs_mark && watermark > marked) {
+            let Position { created, sequence, .. } = page.from;
+            self.actions.push_back(Action::Remember(Mark { created, sequence, watermark }));
+        }
+        self.follower.reached.extend(reached);
         if step.progress.counts.counted > self.progress.counts.counted {
             self.active = now.running;
-        } else if step.progress.position.sequence > page.last
-            && let Some(shape) = self.rules.shape
-            && let Some(watermark) = self.clock_watermark(now)
-        {
-            // No further than needed, so that later windows of old events stay possible.
-            step.progress.watermark = self.windows.last_end(shape).min(Some(watermark));
         }
+        let further = self.watermark_after(&page, step.progress.position.sequence, now);
+        step.progress.watermark = step.progress.watermark.max(further);
         if self.owes_step || step.progress != self.new_step().progress {
             self.commit(step);
         }
         Ok(())
     }
 
-    /// Folds a batch, which is halved as long as the map prints too much for it.
-    fn fold(&self, page: &Page, map: RunMap<'_>) -> Result<Entry, Error> {
-        let max_lines = self.limits.lines_per_step;
-        let mut most = max_lines;
-        while most > 0 {
-            let mut step = self.new_step();
-            let batch = page.cut(&self.rules.pipeline, self.number, most, &mut step);
-            let (Some(_), Some(&last)) = (&self.rules.pipeline.map, batch.last()) else {
-                self.rules.fold(batch, &mut step);
-                return Ok(step);
-            };
-            let input: Vec<_> = batch.iter().flat_map(|line| [line.text, b"\n"]).collect();
-            if let Some(output) = map(&input.concat())?
-                && lines(&output).count() <= max_lines
-            {
-                self.rules.fold(lines(&output).map(|text| Line { text, ..last }), &mut step);
-                return Ok(step);
-            }
-            most = batch.len() / 2;
+    fn is_following(&self) -> bool {
+        leader(&self.rules.pipeline, &self.follower.chain).is_some()
+    }
+
+    /// Returns the watermark by another pipeline or by the clock.
+    fn watermark_after(&mut self, page: &Page, next: u64, now: Now) -> Option<i64> {
+        let chain = page.chain.as_deref();
+        if self.is_following() {
+            let part = (&self.rules.pipeline, self.number);
+            let Reach { certain, likely } = self.follower.reach(part, next, chain, now);
+            return certain.max(likely.and_then(|watermark| self.as_far_as_needed(watermark)));
         }
-        Err(Error::Invalid(format!(
-            "the map printed more than 16 MiB or {max_lines} lines for one line: make it print less"
-        )))
+        let may_be_stuck =
+            chain.map_or(!self.follower.chain.is_empty(), |chain| is_behind(chain, now));
+        let watermark = self.clock_watermark(now).filter(|_| next > page.last && !may_be_stuck)?;
+        self.as_far_as_needed(watermark)
+    }
+
+    /// Stops a watermark at the last open window, so that later ones of old events stay possible.
+    fn as_far_as_needed(&self, watermark: i64) -> Option<i64> {
+        let shape = self.rules.shape.as_ref().filter(|_| self.windows.is_due(watermark))?;
+        self.windows.last_end(shape).min(Some(watermark))
+    }
+
+    /// Folds a batch. It is halved while the map prints too much, or to find a bad line.
+    fn fold(
+        &mut self,
+        page: &Page,
+        watermark: Option<i64>,
+        map: RunMap<'_>,
+    ) -> Result<Folded, Error> {
+        let max_lines = self.limits.lines_per_step;
+        let pipeline = &self.rules.pipeline;
+        loop {
+            let mut step = self.new_step();
+            step.progress.watermark = watermark;
+            let input = page.cut(pipeline, self.number, self.batch_lines, &mut step);
+            self.batch_lines = max_lines.min(2 * self.batch_lines);
+            let batch = Batch::new(&self.rules, &self.windows, self.is_following(), step);
+            let (Some(_), Some(&last)) = (&pipeline.map, input.last()) else {
+                return Ok(batch.fold(input));
+            };
+            let texts: Vec<_> = input.iter().flat_map(|line| [line.text, b"\n"]).collect();
+            let reason = match map(&texts.concat())? {
+                Mapped::Printed(output) if lines(&output).count() <= max_lines => {
+                    return Ok(batch.fold_mapped(&output, last));
+                }
+                Mapped::Failed(reason) if pipeline.skips_bad_lines => reason,
+                Mapped::Failed(reason) => {
+                    return Err(Error::Invalid(format!(
+                        "{reason}\nif a line causes this, create the pipeline with --skip-bad-lines"
+                    )));
+                }
+                _ => format!(
+                    "the map printed more than 16 MiB or {max_lines} lines for one line: make it \
+                     print less"
+                ),
+            };
+            if input.len() > 1 {
+                self.batch_lines = input.len() / 2;
+                continue;
+            }
+            // If the map fails even without a line, the line isn't the cause.
+            return match pipeline.skips_bad_lines && matches!(map(&[])?, Mapped::Printed(_)) {
+                true => Ok(batch.reject(last, reason)),
+                false => Err(Error::Invalid(reason)),
+            };
+        }
     }
 
     fn new_step(&self) -> Entry {
@@ -284,13 +367,10 @@ impl Part {
         if is_snapshot {
             self.windows = Windows::default();
         }
-        if let (Some(shape), Some(watermark)) = (self.rules.shape, progress.watermark) {
+        if let (Some(shape), Some(watermark)) = (&self.rules.shape, progress.watermark) {
             self.windows.add(shape, spans);
-            while results.len() < self.limits.windows_per_step
-                && let Some((key, window)) = self.windows.close(shape, watermark)
-            {
-                results.push(self.rules.result(&key, &window).into());
-            }
+            let enough = self.limits.windows_per_step;
+            results = self.results.close(&mut self.windows, shape, watermark, enough);
         }
         self.progress = progress;
         self.progress.counts.results += results.len() as u64;

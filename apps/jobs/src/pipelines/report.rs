@@ -10,8 +10,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::{
     catalog::{self, Listing, PartId, found},
     pipeline::Pipeline,
-    proto::Progress,
-    status::{PartState, PartStatus, PipelineStatus},
+    proto::{BEFORE_ALL, Progress},
+    sources::stores_all,
+    status::{PartState, PartStatus, PipelineStatus, Warning},
 };
 use crate::{error::Error, ids::Key, program::Map};
 
@@ -27,6 +28,8 @@ pub(super) async fn status(broker: &Broker, listing: Listing) -> Result<Pipeline
     let signed = catalog::settings(&local, listing.id).await?;
     let (_, pipeline) = signed.open()?;
     let source = found(local.stream(&listing.source).status().await)?;
+    let narrow = source.as_ref().filter(|source| !stores_all(source, &pipeline.from));
+    let narrow = narrow.map(|source| Warning::NarrowSource(source.config.subjects.clone()));
     let mut parts = Vec::new();
     for (number, task) in (0..).zip(listing.tasks) {
         let task = found(local.tasks().get(task).await)?;
@@ -38,7 +41,15 @@ pub(super) async fn status(broker: &Broker, listing: Listing) -> Result<Pipeline
         let lag = source.as_ref().map_or(0, |source| {
             (source.last + 1).saturating_sub(position.within(source.created, source.first).sequence)
         });
-        parts.push(PartStatus { state, reason, node, counts, lag, watermark, memory });
+        let watermark = watermark.filter(|watermark| *watermark > BEFORE_ALL);
+        let warning = narrow.clone().or_else(|| progress.warning(&pipeline));
+        parts.push(PartStatus { state, reason, warning, node, counts, lag, watermark, memory });
+    }
+    // It is enough that the subjects of one part have what the pipeline looks for.
+    if parts.iter().any(|part| part.counts.counted > 0 && part.warning.is_none()) {
+        for part in &mut parts {
+            part.warning.take_if(|warning| !matches!(warning, Warning::RejectsAll(_)));
+        }
     }
     Ok(PipelineStatus { pipeline, key: signed.key(), source: listing.source, parts })
 }

@@ -12,15 +12,19 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     catalog::{self, PartId},
+    chain,
     mapper::Mapper,
+    marks::Marks,
     pipeline::{Output, Pipeline},
-    proto::{Action, Limits, Now, Page, Part, Position, SourceMessage},
+    proto::{Action, Limits, Now, Page, Part, Position, SourceMessage, Stage},
     publisher::Publisher,
 };
 use crate::{config::Config, error::Error, journal::Journal, leases::RETRY};
 
 /// How long a part that has caught up lets messages gather.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a part with open windows looks at the pipelines that feed it.
+const CHAIN_INTERVAL_MS: i64 = 500;
 const MAX_PAGE: usize = 16_384;
 const MAP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a task waits for its pipeline to be listed, which is the last step of creating one.
@@ -61,6 +65,8 @@ async fn attempt(broker: &Broker, config: &Config, id: PartId) -> Result<End, Er
     journal.catch_up(collect).await?;
     let results = Publisher::new(broker, &pipeline, id, Output::Results);
     let rejected = Publisher::new(broker, &pipeline, id, Output::Rejected);
+    let marks = Marks::new(broker, &pipeline, id.number);
+    let from = pipeline.from.clone();
     let engine = config.engine.clone();
     let recover = move || {
         let part = Part::recover(&pipeline, id.number, Limits::DEFAULT, records)?;
@@ -68,6 +74,10 @@ async fn attempt(broker: &Broker, config: &Config, id: PartId) -> Result<End, Er
     };
     let work = blocking(recover).await?;
     let runner = Runner {
+        broker: broker.clone(),
+        from,
+        marks,
+        chain_seen: None,
         source: broker.stream(&source),
         local_source: broker.with_stale_reads().stream(&source),
         journal,
@@ -120,6 +130,12 @@ struct Work {
 }
 
 struct Runner {
+    broker: Broker,
+    /// The subjects that the pipeline reads.
+    from: String,
+    marks: Marks,
+    /// When the chain was last read.
+    chain_seen: Option<i64>,
     source: Stream,
     local_source: Stream,
     journal: Journal,
@@ -143,6 +159,7 @@ impl Runner {
                         entry_start = self.journal.position;
                     }
                 }
+                Action::Remember(mark) => self.marks.add(mark).await?,
                 Action::Purge => self.journal.purge(entry_start).await?,
                 Action::Publish(outbox) => match outbox.output {
                     Output::Results => self.results.publish(&outbox).await?,
@@ -161,7 +178,8 @@ impl Runner {
         let running = (self.clock.now().as_micros() / 1000).cast_signed();
         let now = Now { wall: Clock::wall_millis().cast_signed(), running };
         let must_be_current = work.part.clock_watermark(now).is_some();
-        let page = self.page(work.part.position(), must_be_current).await?;
+        let chain = self.chain(work.part.has_open_windows(), now).await?;
+        let page = Page { chain, ..self.page(work.part.position(), must_be_current).await? };
         self.last_seen = page.last;
         let batch =
             format!("the batch from message {} of {}", page.from.sequence, self.source.name());
@@ -177,7 +195,17 @@ impl Runner {
         outcome.map_err(|error| Error::Invalid(format!("{batch} failed: {error}")))
     }
 
-    async fn page(&self, position: Position, must_be_current: bool) -> Result<Page, Error> {
+    /// Reads the chain at the start, and now and then while windows wait for it.
+    async fn chain(&mut self, is_waiting: bool, now: Now) -> Result<Option<Vec<Stage>>, Error> {
+        let is_due = |seen| is_waiting && now.running >= seen + CHAIN_INTERVAL_MS;
+        if !self.chain_seen.is_none_or(is_due) {
+            return Ok(None);
+        }
+        self.chain_seen = Some(now.running);
+        chain::read(&self.broker, self.source.name(), &self.from).await.map(Some)
+    }
+
+    async fn page(&mut self, position: Position, must_be_current: bool) -> Result<Page, Error> {
         let status =
             if must_be_current { &self.source } else { &self.local_source }.status().await?;
         let from = position.within(status.created, status.first);
@@ -193,7 +221,10 @@ impl Runner {
             time: time.cast_signed(),
             subject,
             payload,
+            table: None,
         };
-        Ok(Page { from, last: status.last, messages: messages.into_iter().map(convert).collect() })
+        let marks = if messages.is_empty() { Vec::new() } else { self.marks.read().await? };
+        let messages = messages.into_iter().map(convert).collect();
+        Ok(Page { from, last: status.last, messages, marks, chain: None })
     }
 }

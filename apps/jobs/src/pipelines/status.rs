@@ -59,6 +59,34 @@ impl fmt::Display for PartState {
     }
 }
 
+/// A sign that a part which runs doesn't do what was meant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Warning {
+    /// The source's stream stores only these subjects, which aren't all that the pipeline reads.
+    NarrowSource(Vec<String>),
+    /// This many events in a row were rejected.
+    RejectsAll(u64),
+    /// No event has had this field.
+    UnknownField(String),
+    /// No event has passed the map and the filters. For an alarm, that may be right.
+    FiltersAll,
+}
+
+/// What the part does, as the rest of a sentence.
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NarrowSource(subjects) => {
+                write!(f, "misses events: its stream stores only {}", subjects.join(" and "))
+            }
+            Self::RejectsAll(count) => write!(f, "rejects every event ({count} in a row)"),
+            Self::UnknownField(name) => write!(f, "has found the field {name:?} in no event"),
+            Self::FiltersAll => f.write_str("has filtered out every event so far"),
+        }
+    }
+}
+
 /// The status of one part of a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -67,6 +95,8 @@ pub struct PartStatus {
     pub state: PartState,
     /// Why it isn't running.
     pub reason: Option<String>,
+    /// What seems wrong with its events or settings.
+    pub warning: Option<Warning>,
     /// The member that holds its lease.
     pub node: Option<NodeId>,
     /// What has become of its events.

@@ -6,23 +6,24 @@ use aether_core::SecretKey;
 use aether_mesh::{Node, Preset};
 use aether_queue::{
     Broker, BrokerSlot, Options,
-    streams::{NewMessage, Retention, Start, StreamConfig},
+    streams::{NewMessage, Retention, Start, StreamConfig, is_valid_pattern, pattern_matches},
 };
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Output, PartState, Pipeline, PipelineStatus, Pipelines, Window,
+    EventFormat, Output, PartState, Pipeline, PipelineStatus, Pipelines, Warning, Window,
     catalog::{self, PartId},
     proto::Outbox,
     publisher::Publisher,
-    runner,
+    runner, sources,
 };
 use crate::{
     config::Config,
     error::Error,
+    fold::Fold,
     ids::JobId,
     journal::Journal,
-    program::{Fold, Function, Map},
+    program::{Function, Map},
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -125,6 +126,20 @@ fn settings_that_would_be_ignored_or_loop_are_refused() {
         (windowed(Window::Sliding { length: 3 * MINUTE, every: 2 * MINUTE }), "--every"),
         (Pipeline { folds: vec![Fold::Sum], ..minutes() }, "--value"),
         (Pipeline { by: vec!["count".into()], ..minutes() }, "twice"),
+        (Pipeline { top: Some(0), ..minutes() }, "--top 0"),
+        (Pipeline { top: Some(3), ..minutes() }, "--by"),
+        (Pipeline { top: Some(3), parts: 2, by: vec!["a".into()], ..minutes() }, "--parts"),
+        (Pipeline { time_format: Some("unix".into()), ..minutes() }, "no effect"),
+        (Pipeline { time_zone: Some("UTC".into()), ..plain() }, "no effect"),
+        (
+            Pipeline { time_zone: Some("UTC".into()), ..windowed(Window::Tumbling(7 * MINUTE)) },
+            "divides a day",
+        ),
+        (Pipeline { skips_bad_lines: true, ..plain() }, "--map"),
+        (
+            Pipeline { format: Some(EventFormat::AccessLog), by: vec!["url".into()], ..minutes() },
+            "path",
+        ),
     ];
     for (pipeline, words) in cases {
         let error = pipeline.check().unwrap_err().to_string();
@@ -191,6 +206,84 @@ async fn a_source_must_be_one_stream_that_keeps_its_messages() {
         let refused = member.pipelines.create(&Pipeline::new("other", from), &key(1)).await;
         assert!(refused.unwrap_err().to_string().contains(words), "{from}");
     }
+}
+
+#[test]
+fn a_pattern_covers_another_if_it_matches_all_its_subjects() {
+    let all = |tokens: &[&str], length| {
+        let mut all: Vec<String> = tokens.iter().map(ToString::to_string).collect();
+        for _ in 1..length {
+            let longer = |start| tokens.iter().map(move |token| format!("{start}.{token}"));
+            all.extend(all.clone().into_iter().flat_map(longer));
+        }
+        BTreeSet::from_iter(all.into_iter().filter(|pattern| is_valid_pattern(pattern)))
+    };
+    let patterns = all(&["a", "*", ">"], 3);
+    let subjects = all(&["a", "b"], 4);
+    for wide in &patterns {
+        for narrow in &patterns {
+            let mut matched = subjects.iter().filter(|subject| pattern_matches(narrow, subject));
+            let expected = matched.all(|subject| pattern_matches(wide, subject));
+            assert_eq!(sources::covers(wide, narrow), expected, "{wide} {narrow}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_narrow_source_is_widened_or_refused() {
+    let member = Member::with(&Pipeline::new("first", "in.*")).await;
+    member.broker.create_stream("mine", StreamConfig::new(["own.a"])).await.unwrap();
+    for from in ["own.>", "results.>"] {
+        let pipeline = Pipeline { to: "out".into(), ..Pipeline::new("other", from) };
+        let refused = member.pipelines.create(&pipeline, &key(1)).await;
+        assert!(refused.unwrap_err().to_string().contains("stores only"), "{from}");
+    }
+    let source = member.broker.stream(SOURCE);
+    let narrow = source.status().await.unwrap().config;
+    member.pipelines.create(&Pipeline::new("test", "in.>"), &key(1)).await.unwrap();
+    member.send("in.a.b", "deep").await;
+    assert_eq!(member.read(Output::Results, 1).await, ["deep"]);
+    source.update(narrow).await.unwrap();
+    member.until(|status| matches!(status.parts[0].warning, Some(Warning::NarrowSource(_)))).await;
+}
+
+fn counts_by(time: &str, window: Window, pipeline: Pipeline) -> Pipeline {
+    Pipeline { time: Some(time.into()), window: Some(window), idle: Duration::ZERO, ..pipeline }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_rejects_what_a_pause_made_late() {
+    let pipeline = counts_by("at", Window::Tumbling(MINUTE), plain());
+    let member = Member::with(&pipeline).await;
+    member.send("in.a", r#"{"at":1}"#).await;
+    let results = member.read(Output::Results, 1).await;
+    member.send("in.a", r#"{"at":2}"#).await;
+    let rejected = member.read(Output::Rejected, 1).await;
+    member.pipelines.delete("test").await.unwrap();
+    member.pipelines.create(&pipeline, &key(1)).await.unwrap();
+    assert_eq!(member.read(Output::Results, 1).await, results);
+    assert_eq!(member.read(Output::Rejected, 1).await, rejected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollup_closes_by_the_watermark_of_its_source() {
+    let never = |pipeline| Pipeline { idle: Pipeline::NEVER, ..pipeline };
+    let first = never(counts_by("at", Window::Tumbling(MINUTE), Pipeline::new("first", "in.*")));
+    let member = Member::with(&first).await;
+    let create = async |pipeline| member.pipelines.create(&pipeline, &key(1)).await;
+    let hours = |time, from| {
+        never(counts_by(time, Window::Tumbling(60 * MINUTE), Pipeline::new("test", from)))
+    };
+    create(counts_by("at", Window::Session(MINUTE), Pipeline::new("visits", "in.*")))
+        .await
+        .unwrap();
+    for (time, words) in [("start", "--time end"), ("at", "start, end, count")] {
+        let error = create(hours(time, "results.visits")).await.unwrap_err();
+        assert!(error.to_string().contains(words), "{error}");
+    }
+    create(hours("start", "results.first")).await.unwrap();
+    member.send("in.a", "{\"at\":1}\n{\"at\":3599}\n{\"at\":3601}").await;
+    assert!(member.read(Output::Results, 1).await[0].ends_with(r#""count":2}"#));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,79 +1,71 @@
-//! Deciding what becomes of each event, and writing the results.
+//! Reading an event, and filtering it.
 
-use std::{collections::VecDeque, fmt::Write as _};
+use std::borrow::Cow;
 
+use aether_tables::{Hints, time::Times};
 use regex::bytes::Regex;
-use serde_json::{Value, json};
+use serde_json::Value;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
-    records::Entry,
-    source::Line,
-    time::{self, millis},
-    windows::{Shape, Span},
+    access_log,
+    keys::quoted,
+    source::{Line, SourceMessage},
+    span::Cell,
+    table::{self, Column, Table},
+    windows::Shape,
 };
 use crate::{
+    condition::Test,
     engine::json::{extract, text},
     error::Error,
-    fold::{Decimal, FoldError},
-    pipelines::pipeline::{Pipeline, SUBJECT_FIELD},
-    program::Fold,
+    fold::{Decimal, Fold, is_missing, plain_number},
+    pipelines::{
+        format::EventFormat,
+        pipeline::{Pipeline, SUBJECT_FIELD},
+    },
 };
 
-/// How far an event's time may be ahead of its arrival.
-const MAX_AHEAD_MS: i64 = 60_000;
 /// It leaves room for headers in a message.
 const MAX_EVENT_BYTES: usize = 1_000_000;
-const MAX_KEY_BYTES: usize = 1024;
-/// How much of a rejected event is kept.
-const MAX_QUOTED_BYTES: usize = 4096;
+/// A local time that occurs twice is the one that is this near to its arrival.
+const NEAR_MS: u64 = 10 * 60_000;
 
 /// Why an event isn't counted.
-enum Refusal {
+pub(super) enum Refusal {
     Filtered,
     Late(String),
     Future(String),
     Unreadable(String),
 }
 
-fn unreadable(detail: impl ToString) -> Refusal {
+pub(super) fn unreadable(detail: impl ToString) -> Refusal {
     Refusal::Unreadable(detail.to_string())
 }
 
 /// A parsed event. One is reused for all lines of a batch.
 #[derive(Default)]
-struct Event<'a> {
-    /// The JSON of each field that the pipeline names.
-    fields: Vec<Option<&'a str>>,
-    time: Option<i64>,
+pub(super) struct Event {
+    pub(super) time: Option<i64>,
     /// The JSON of each key, with a line break after it.
-    key: String,
-    values: Vec<Option<Decimal>>,
+    pub(super) key: String,
+    pub(super) values: Vec<Cell>,
+    /// A bit for each of the pipeline's fields that this event or an earlier one had.
+    pub(super) seen_fields: u64,
 }
 
-impl Event<'_> {
-    fn set_time(&mut self, text: &str) -> Result<(), Refusal> {
-        let invalid = || {
-            unreadable(format!(
-                "invalid time {text:.60}: expected RFC 3339, or a number since 1970"
-            ))
-        };
-        self.time = Some(time::parse(text).ok_or_else(invalid)?);
-        Ok(())
-    }
-
+impl Event {
     fn push_key(&mut self, json: &str) {
         self.key.push_str(json);
         self.key.push('\n');
     }
-
-    fn push_value(&mut self, text: &str) -> Result<(), Refusal> {
-        self.values.push(Decimal::parse(text.as_bytes()).map_err(unreadable)?);
-        Ok(())
-    }
 }
 
-fn quoted(text: &str) -> String {
-    Value::from(text).to_string()
+fn check_size(event: &[u8]) -> Result<(), Refusal> {
+    match event.len() {
+        ..=MAX_EVENT_BYTES => Ok(()),
+        bytes => Err(unreadable(format!("event of {bytes} bytes: the limit is 1 MB"))),
+    }
 }
 
 /// A pipeline's settings, prepared for use on each event.
@@ -81,160 +73,194 @@ fn quoted(text: &str) -> String {
 pub(super) struct Rules {
     pub(super) pipeline: Pipeline,
     pub(super) shape: Option<Shape>,
+    pub(super) times: Times,
+    pub(super) fields: Vec<String>,
     regex: Option<Regex>,
-    fields: Vec<String>,
+    tests: Vec<Test>,
     reads_json: bool,
-    /// The names in a result, as JSON.
-    key_names: Vec<String>,
-    fold_names: Vec<(String, usize, Fold)>,
+    needs_numbers: bool,
+    needs_ranks: bool,
+    needs_hashes: bool,
 }
 
 impl Rules {
     pub(super) fn new(pipeline: &Pipeline) -> Result<Self, Error> {
         pipeline.check()?;
-        let folds = pipeline.fold_names().into_iter();
+        let times = pipeline.times()?;
+        let folds = &pipeline.folds;
         Ok(Self {
             pipeline: pipeline.clone(),
-            shape: pipeline.window.map(Shape::of),
+            shape: Shape::of(pipeline)?,
             regex: pipeline.regex()?,
+            tests: pipeline.conditions.iter().map(|condition| condition.test(&times)).collect(),
+            times,
             fields: pipeline.fields().cloned().collect(),
-            reads_json: pipeline.fields().any(|field| field != SUBJECT_FIELD),
-            key_names: pipeline.key_names().into_iter().map(quoted).collect(),
-            fold_names: folds.map(|(name, value, fold)| (quoted(&name), value, fold)).collect(),
+            reads_json: pipeline.format.is_some()
+                || pipeline.fields().any(|field| field != SUBJECT_FIELD),
+            needs_numbers: folds.iter().any(|fold| !matches!(fold, Fold::Count | Fold::Distinct)),
+            needs_ranks: folds.iter().any(|fold| fold.is_percentile()),
+            needs_hashes: folds.contains(&Fold::Distinct),
         })
     }
 
-    /// Adds events to a step. The watermark moves after each, so the outcome doesn't depend on
-    /// where batches end.
-    pub(super) fn fold<'a>(&self, lines: impl IntoIterator<Item = Line<'a>>, step: &mut Entry) {
-        let mut event = Event { fields: vec![None; self.fields.len()], ..Event::default() };
-        for line in lines {
-            step.progress.counts.read += 1;
-            match self.parse(line, &mut event).and_then(|()| self.count(line, &event, step)) {
-                Ok(()) => step.progress.counts.counted += 1,
-                Err(refusal) => self.set_aside(line, refusal, step),
-            }
+    /// Decodes a message, so that it can be cut into events.
+    pub(super) fn prepare(&self, message: &mut SourceMessage) {
+        let payload = &mut message.payload;
+        if let Some(EventFormat::Csv(hints)) = &self.pipeline.format {
+            let read = || Table::read(payload, &self.columns(), hints).map(Box::new);
+            message.table = (!payload.trim_ascii().is_empty()).then(read);
+            return;
+        }
+        // A map, or a pipeline that reads no field, gets any bytes.
+        let is_text = self.pipeline.map.is_none() && self.reads_json;
+        // Only UTF-16 starts like this.
+        if is_text
+            && matches!(payload[..], [0 | 0xfe | 0xff, ..] | [_, 0, ..])
+            && let Ok(Some(text)) = table::decode(payload, &Hints::NONE)
+        {
+            *payload = text;
+        }
+        message.normalize();
+        if is_text {
+            message.split_objects();
         }
     }
 
-    fn parse<'a>(&self, line: Line<'a>, event: &mut Event<'a>) -> Result<(), Refusal> {
+    fn columns(&self) -> Vec<Column<'_>> {
+        let first_value = self.fields.len() - self.pipeline.values.len();
+        let is_numeric = |at| {
+            self.tests.get(at).map_or(self.needs_numbers && at >= first_value, Test::is_numeric)
+        };
+        let named = self.fields.iter().enumerate().filter(|(_, name)| *name != SUBJECT_FIELD);
+        named.map(|(at, name)| Column { name, is_numeric: is_numeric(at) }).collect()
+    }
+
+    /// Fills `event`, and returns the text that a pipeline without windows passes on. `found` has
+    /// room for the JSON of each field.
+    pub(super) fn parse<'a>(
+        &self,
+        line: Line<'a>,
+        found: &mut [Option<&'a str>],
+        event: &mut Event,
+    ) -> Result<Cow<'a, [u8]>, Refusal> {
         event.key.clear();
         event.values.clear();
-        if self.regex.as_ref().is_some_and(|regex| !regex.is_match(line.text)) {
+        if let Some(Err(why)) = &line.message.table {
+            return Err(unreadable(format!("the whole message: {why}")));
+        } else if self.regex.as_ref().is_some_and(|regex| !regex.is_match(line.text)) {
             return Err(Refusal::Filtered);
-        } else if line.text.len() > MAX_EVENT_BYTES {
-            return Err(unreadable(format!(
-                "event of {} bytes: the limit is 1 MB",
-                line.text.len()
-            )));
-        } else if !self.pipeline.is_tabbed() {
-            return self.parse_json(line, event);
         }
+        check_size(line.text)?;
+        if let Some(json) = self.convert(line)? {
+            check_size(json.as_bytes())?;
+            let line = Line { text: json.as_bytes(), ..line };
+            self.parse_json(line, &mut vec![None; found.len()], event)?;
+            return Ok(json.into_bytes().into());
+        } else if self.pipeline.is_tabbed() {
+            self.parse_tabbed(line, event)?;
+        } else {
+            self.parse_json(line, found, event)?;
+        }
+        Ok(line.text.into())
+    }
+
+    /// Returns an event of another format as JSON.
+    fn convert(&self, line: Line<'_>) -> Result<Option<String>, Refusal> {
+        if let Some(Ok(table)) = &line.message.table {
+            return table.to_json(line.text, self.shape.is_none()).map(Some).map_err(unreadable);
+        }
+        if self.pipeline.format != Some(EventFormat::AccessLog) || line.text.starts_with(b"{") {
+            return Ok(None);
+        }
+        access_log::to_json(&String::from_utf8_lossy(line.text)).map(Some).ok_or_else(|| {
+            unreadable("expected a line of an access log in the common or the combined format")
+        })
+    }
+
+    fn parse_tabbed(&self, line: Line<'_>, event: &mut Event) -> Result<(), Refusal> {
         let mut cells = str::from_utf8(line.text).map_err(unreadable)?.splitn(3, '\t');
-        event.set_time(cells.next().unwrap_or_default())?;
+        event.time = Some(self.time(cells.next().unwrap_or_default(), line)?);
         event.push_key(&quoted(cells.next().unwrap_or_default()));
-        if !self.fold_names.is_empty() {
-            event.push_value(cells.next().unwrap_or_default())?;
+        if self.needs_numbers || self.needs_hashes {
+            event.values.push(self.cell(&quoted(cells.next().unwrap_or_default()))?);
         }
         Ok(())
     }
 
-    fn parse_json<'a>(&self, line: Line<'a>, event: &mut Event<'a>) -> Result<(), Refusal> {
+    fn parse_json<'a>(
+        &self,
+        line: Line<'a>,
+        found: &mut [Option<&'a str>],
+        event: &mut Event,
+    ) -> Result<(), Refusal> {
         if self.reads_json {
-            extract(line.text, &self.fields, &mut event.fields)
-                .map_err(|error| unreadable(format!("invalid JSON: {:.200}", error.to_string())))?;
+            extract(line.text, &self.fields, found).map_err(|error| {
+                let advice = match line.text.starts_with(b"{") {
+                    true => "",
+                    false => "; for other events, pass --format csv or --format access-log",
+                };
+                unreadable(format!("invalid JSON: {:.200}{advice}", error.to_string()))
+            })?;
         }
-        let Pipeline { conditions, values, .. } = &self.pipeline;
-        for (at, name) in self.fields.iter().enumerate() {
-            let subject = (name == SUBJECT_FIELD).then(|| quoted(&line.message.subject));
-            let found = subject.as_deref().or(event.fields[at]);
-            let required = || found.ok_or_else(|| unreadable(format!("missing field {name:?}")));
-            if let Some(condition) = conditions.get(at) {
-                found.filter(|json| condition.holds(&text(json))).ok_or(Refusal::Filtered)?;
-            } else if at == conditions.len() && self.pipeline.time.is_some() {
-                event.set_time(&text(required()?))?;
-            } else if at >= self.fields.len() - values.len() {
-                event.push_value(&text(found.unwrap_or_default()))?;
-            } else if required()?.bytes().any(|byte| matches!(byte, b'\\' | b'[' | b'{')) {
+        let is_subject = |name: &String| name == SUBJECT_FIELD;
+        let subject = self.fields.iter().any(is_subject).then(|| quoted(&line.message.subject));
+        let field = |at| if is_subject(&self.fields[at]) { subject.as_deref() } else { found[at] };
+        for at in 0..self.fields.len() {
+            event.seen_fields |= u64::from(field(at).is_some()) << at;
+        }
+        self.filter((0..self.tests.len()).map(field))?;
+        for (at, name) in self.fields.iter().enumerate().skip(self.tests.len()) {
+            if at >= self.fields.len() - self.pipeline.values.len() {
+                event.values.push(self.cell(field(at).unwrap_or_default())?);
+                continue;
+            }
+            let json = field(at).ok_or_else(|| unreadable(format!("missing field {name:?}")))?;
+            if at == self.tests.len() && self.pipeline.time.is_some() {
+                let json = if json.contains(['e', 'E']) { plain_number(json) } else { json.into() };
+                event.time = Some(self.time(&text(&json), line)?);
+            } else if json.bytes().any(|byte| matches!(byte, b'\\' | b'[' | b'{')) {
                 // Such a key can be written in several ways.
-                event.push_key(&required()?.parse::<Value>().map_err(unreadable)?.to_string());
+                event.push_key(&json.parse::<Value>().map_err(unreadable)?.to_string());
             } else {
-                event.push_key(required()?);
+                event.push_key(json);
             }
         }
         Ok(())
     }
 
-    fn count(&self, line: Line<'_>, event: &Event<'_>, step: &mut Entry) -> Result<(), Refusal> {
-        let Some(shape) = self.shape else {
-            step.passed.push(line.text.to_vec().into());
-            return Ok(());
-        };
-        let progress = &mut step.progress;
-        let watermark = progress.watermark.unwrap_or(i64::MIN);
-        let arrival = line.message.time;
-        // An event without a time of its own is never late, even if this member's clock is ahead.
-        let at = event.time.unwrap_or(arrival.max(watermark));
-        let compared = |how, other| format!("{} is {how} {}", time::show(at), time::show(other));
-        if event.key.len() > MAX_KEY_BYTES {
-            return Err(unreadable(format!(
-                "key of {} bytes: the limit is 1 KiB",
-                event.key.len()
-            )));
-        } else if event.time > Some(arrival + MAX_AHEAD_MS) {
-            return Err(Refusal::Future(compared("over a minute after its arrival at", arrival)));
-        } else if shape.is_late(at, watermark) {
-            return Err(Refusal::Late(compared("before the watermark", watermark)));
-        }
-        // A clock that is a little ahead must not make the events of others late.
-        let reached = at.min(arrival);
-        progress.latest = progress.latest.max(Some(reached));
-        progress.watermark = Some(watermark.max(reached - millis(self.pipeline.delay)));
-        let missing = event.values.iter().filter(|value| value.is_none());
-        progress.counts.missing_values += missing.count() as u64;
-        let spans = match step.spans.get_mut(&event.key) {
-            Some(spans) => spans,
-            None => step.spans.entry(event.key.clone()).or_insert(VecDeque::with_capacity(1)),
-        };
-        shape.span(spans, shape.bounds(at)).add(&event.values);
-        Ok(())
-    }
-
-    fn set_aside(&self, line: Line<'_>, refusal: Refusal, step: &mut Entry) {
-        let counts = &mut step.progress.counts;
-        let (count, reason, detail) = match refusal {
-            Refusal::Filtered => return counts.filtered += 1,
-            Refusal::Late(detail) => (&mut counts.late, "late", detail),
-            Refusal::Future(detail) => (&mut counts.future, "future", detail),
-            Refusal::Unreadable(detail) => (&mut counts.unreadable, "unreadable", detail),
-        };
-        *count += 1;
-        let event = String::from_utf8_lossy(&line.text[..line.text.len().min(MAX_QUOTED_BYTES)]);
-        let mut notice = json!({"reason": reason, "detail": detail, "event": event});
-        if self.pipeline.map.is_none() {
-            notice["sequence"] = line.message.sequence.into();
-        }
-        step.notices.push(notice.to_string().into_bytes().into());
-    }
-
-    /// Returns a closed window as JSON.
-    pub(super) fn result(&self, key: &str, window: &Span) -> Vec<u8> {
-        let [start, end] = [window.start, window.end].map(time::show);
-        let mut json = format!(r#"{{"start":"{start}","end":"{end}""#);
-        let mut push = |name: &str, value: &dyn std::fmt::Display| {
-            write!(json, ",{name}:{value}").expect("writing to a String never fails");
-        };
-        self.key_names.iter().zip(key.lines()).for_each(|(name, key)| push(name, &key));
-        push(r#""count""#, &window.count);
-        for (name, value, fold) in &self.fold_names {
-            match window.values[*value].result(*fold).filter(|_| !window.has_overflowed) {
-                Some(number) => push(name, &number),
-                None => push(name, &"null"),
+    /// A field that can't be compared matters only if no other condition rules the event out.
+    fn filter<'a>(&self, fields: impl Iterator<Item = Option<&'a str>>) -> Result<(), Refusal> {
+        let mut outcome = Ok(());
+        for (test, json) in self.tests.iter().zip(fields) {
+            match test.holds(text(json.ok_or(Refusal::Filtered)?).as_bytes()) {
+                Ok(true) => {}
+                Ok(false) => return Err(Refusal::Filtered),
+                Err(why) => outcome = Err(Refusal::Unreadable(why)),
             }
         }
-        if window.has_overflowed {
-            push(r#""@error""#, &quoted(&FoldError::Overflow.to_string()));
+        outcome
+    }
+
+    fn time(&self, text: &str, line: Line<'_>) -> Result<i64, Refusal> {
+        let [earlier, later] = self.times.readings(text).map_err(unreadable)?;
+        let is_near = |time: i64| time.abs_diff(line.message.time) <= NEAR_MS;
+        if earlier == later || is_near(earlier) {
+            return Ok(earlier);
+        } else if is_near(later) {
+            return Ok(later);
         }
-        (json + "}").into_bytes()
+        let span = |time| self.shape.as_ref().map(|shape| shape.bounds(time));
+        self.times.decide(text, span).map(|_| earlier).map_err(unreadable)
+    }
+
+    fn cell(&self, json: &str) -> Result<Cell, Refusal> {
+        let value = text(json);
+        let number = match self.needs_numbers {
+            true => Decimal::parse(value.as_bytes()).map_err(unreadable)?,
+            false => None,
+        };
+        let has_hash = self.needs_hashes && !is_missing(value.as_bytes());
+        let hash = has_hash.then(|| xxh3_128(text(&plain_number(json)).as_bytes()));
+        Ok(Cell { number, is_ranked: self.needs_ranks, is_hashed: self.needs_hashes, hash })
     }
 }

@@ -7,7 +7,13 @@ use minicbor::{Decode, Encode, bytes::ByteVec};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::windows::Spans;
-use crate::pipelines::status::Counts;
+use crate::pipelines::{
+    pipeline::Pipeline,
+    status::{Counts, Warning},
+};
+
+/// A part that has worked gets a warning after this many rejected events in a row.
+const MANY_REJECTED: u64 = 20;
 
 /// The next line to read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -40,6 +46,60 @@ pub(crate) struct Progress {
     #[n(4)] pub(super) latest: Option<i64>,
     #[n(5)] pub(crate) watermark: Option<i64>,
     #[n(6)] pub(crate) memory: u64,
+    #[n(7)] pub(super) signs: Option<Signs>,
+}
+
+/// What a part has noticed about its events. A member of the first release forgets it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[rustfmt::skip]
+pub(super) struct Signs {
+    /// Whether the latest event arrived within the delay, so that event time goes with the clock.
+    #[n(0)] pub(super) is_live: bool,
+    #[n(1)] pub(super) rejected_in_a_row: u64,
+    /// A bit for each of the pipeline's fields that no event has had.
+    #[n(2)] pub(super) unseen_fields: u64,
+    /// Whether the map has had lines, but has never printed one.
+    #[n(3)] pub(super) is_map_silent: bool,
+}
+
+impl Progress {
+    pub(super) fn is_live(&self) -> bool {
+        self.signs.is_some_and(|signs| signs.is_live)
+    }
+
+    pub(crate) fn warning(&self, pipeline: &Pipeline) -> Option<Warning> {
+        let Counts { read, counted, filtered, .. } = self.counts;
+        let signs = self.signs.unwrap_or_default();
+        let rejected = self.counts.rejected();
+        if counted == 0 && rejected > 0 && (filtered == 0 || pipeline.window.is_some()) {
+            return Some(Warning::RejectsAll(rejected));
+        } else if signs.rejected_in_a_row >= MANY_REJECTED {
+            return Some(Warning::RejectsAll(signs.rejected_in_a_row));
+        }
+        // The events that are filtered out needn't have the other fields.
+        let expected = match counted {
+            0 if pipeline.grep.is_some() => 0,
+            0 => pipeline.conditions.len() as u32,
+            _ => u64::BITS,
+        };
+        let unseen = signs.unseen_fields.trailing_zeros();
+        if let Some(name) = pipeline.fields().nth(unseen as usize).filter(|_| unseen < expected) {
+            return Some(Warning::UnknownField(name.clone()));
+        }
+        (counted == 0 && (read > 0 || signs.is_map_silent)).then_some(Warning::FiltersAll)
+    }
+}
+
+/// A watermark that was reached in a pause, and then decided the fate of an event. The events alone
+/// don't tell it, so it is kept for replays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct Mark {
+    /// When the source's stream was created.
+    #[n(0)] pub(crate) created: u64,
+    /// The first message to which it applies.
+    #[n(1)] pub(super) sequence: u64,
+    #[n(2)] pub(super) watermark: i64,
 }
 
 /// A step or a snapshot. Either also says that all earlier outputs are published.
@@ -65,6 +125,17 @@ pub(crate) struct Record {
     /// In an entry's last record, the entry's hash. A purge may have taken some of the others.
     #[n(2)] hash: Option<u64>,
     #[cbor(n(3), with = "minicbor::bytes")] pub(super) bytes: Vec<u8>,
+}
+
+impl Record {
+    /// Whether all results up to the watermark are published, if this is a journal's last record.
+    /// An entry says that of earlier results, and one without its own found no window due.
+    pub(crate) fn is_settled(&self) -> bool {
+        let mut entry = minicbor::Decoder::new(&self.bytes);
+        let before = entry.array().and_then(|_| entry.bool()).and_then(|_| entry.decode());
+        let is_unchanged = |before: Progress| before.counts.results == self.progress.counts.results;
+        self.is_first && self.hash.is_some() && before.is_ok_and(is_unchanged)
+    }
 }
 
 /// Cuts an encoded entry into records of `size` bytes.

@@ -1,5 +1,7 @@
 //! The rules of one part, with a journal and outputs in memory.
 
+mod analysis;
+mod pauses;
 mod simulation;
 
 use std::time::Duration;
@@ -7,10 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{
-    pipelines::pipeline::Window,
-    program::{Fold, Map},
-};
+use crate::{fold::Fold, pipelines::Window, program::Map};
 
 /// When the messages arrive, in seconds. Most events are much older.
 const TODAY: i64 = 1_800_000_000;
@@ -32,8 +31,8 @@ fn event(second: i64, key: &str, value: i64) -> String {
     json!({"at": second, "key": key, "value": value}).to_string()
 }
 
-fn copy(input: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    Ok(Some(input.to_vec()))
+fn copy(input: &[u8]) -> Result<Mapped, Error> {
+    Ok(Mapped::Printed(input.to_vec()))
 }
 
 /// What the broker would store.
@@ -42,6 +41,7 @@ struct Stored {
     source: Vec<SourceMessage>,
     last: u64,
     journal: Vec<Record>,
+    marks: Vec<Mark>,
     results: Vec<String>,
     rejected: Vec<String>,
 }
@@ -49,7 +49,14 @@ struct Stored {
 impl Stored {
     fn new() -> Self {
         let journal = vec![Part::first_record(Position { created: 0, sequence: 1, line: 0 })];
-        Self { source: Vec::new(), last: 0, journal, results: Vec::new(), rejected: Vec::new() }
+        Self {
+            source: Vec::new(),
+            last: 0,
+            journal,
+            marks: Vec::new(),
+            results: Vec::new(),
+            rejected: Vec::new(),
+        }
     }
 
     fn push(&mut self, subject: &str, payload: impl Into<Vec<u8>>) {
@@ -61,12 +68,14 @@ impl Stored {
             time: TODAY * 1000,
             subject,
             payload,
+            table: None,
         });
     }
 
     fn page(&self, from: Position, most: usize) -> Page {
         let rest = self.source.iter().filter(|message| message.sequence >= from.sequence);
-        Page { from, last: self.last, messages: rest.take(most).cloned().collect() }
+        let messages = rest.take(most).cloned().collect();
+        Page { from, last: self.last, messages, marks: self.marks.clone(), chain: None }
     }
 
     /// Carries out an action, and calls `written` after each single write.
@@ -76,6 +85,10 @@ impl Stored {
                 let counts = record.progress.counts;
                 assert_eq!(counts.read, counts.counted + counts.filtered + counts.rejected());
                 self.journal.push(record);
+                written(self);
+            }
+            Action::Remember(mark) => {
+                self.marks.push(mark);
                 written(self);
             }
             Action::Purge => {
@@ -167,8 +180,8 @@ fn old_events_give_windows_and_survive_pauses() {
     assert_eq!(run.wait(59), 0);
     assert_eq!(run.wait(1), 1, "the source is idle");
     run.send(event(7195, "a", 4));
-    assert_eq!(run.wait(14), 1);
-    assert_eq!(run.wait(1), 2, "event time goes on at the pace of the clock");
+    assert_eq!(run.wait(59), 1, "the clock says nothing about old events");
+    assert_eq!(run.wait(1), 2);
     assert_eq!(column(&run.stored.results, "sum"), [3, 4]);
 }
 
@@ -215,14 +228,16 @@ fn events_are_read_as_devices_send_them() {
 }
 
 #[test]
-fn a_sum_that_overflows_spoils_only_its_window() {
+fn a_long_sum_is_exact_and_survives_a_recovery() {
     let mut run = Run::new(&sums(Window::Tumbling(MINUTE)));
     run.send(r#"{"at":1,"key":"a","value":1e30}"#);
     run.send(r#"{"at":1,"key":"a","value":1e-30}"#);
-    run.send(event(1, "b", 1));
+    run.part.snapshot();
+    run.wait(0);
+    let journal = run.stored.journal.clone();
+    run.part = Part::recover(&run.part.rules.pipeline, 0, Limits::DEFAULT, journal).unwrap();
     run.wait(100);
-    assert_eq!(column(&run.stored.results, "sum"), [Value::Null, json!(1)]);
-    assert!(run.stored.results[0].contains("overflow"));
+    assert!(run.stored.results[0].ends_with(&format!(":1{0}0.{0}1}}", "0".repeat(29))));
 }
 
 #[test]
@@ -250,7 +265,7 @@ fn a_batch_is_halved_until_the_output_of_its_map_fits() {
     let map = Some(Map::Command("cat".into()));
     let mut run = Run::new(&Pipeline { map, ..Pipeline::new("test", "in.*") });
     run.stored.push("in.a", "1\n2\n3\n4\n5\nlong");
-    let mut map = |input: &[u8]| Ok((input.len() <= 4).then(|| input.to_vec()));
+    let mut map = |input: &[u8]| if input.len() <= 4 { copy(input) } else { Ok(Mapped::TooMuch) };
     while run.stored.results.len() < 5 {
         run.step(&mut map);
     }

@@ -5,92 +5,82 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use minicbor::{Decode, Encode};
+use aether_tables::time::Grid;
 
-use super::time::millis;
-use crate::{
-    fold::{Decimal, Partial},
-    pipelines::pipeline::Window,
-};
+use super::{keys::StoredKeys, span::Span, time::millis};
+use crate::{error::Error, pipelines::pipeline::Pipeline};
 
 // Estimates of memory. They are constants, so that a part stops at the same step on any member.
 const KEY_BYTES: usize = 192;
 const SPAN_BYTES: usize = 96;
 const VALUE_BYTES: usize = 112;
 
-/// The folds of one key's events in a range of time.
-#[derive(Clone, Debug, Default, Encode, Decode)]
-#[rustfmt::skip]
-pub(super) struct Span {
-    #[n(0)] pub(super) start: i64,
-    /// The end of the next window that includes the span.
-    #[n(1)] pub(super) end: i64,
-    #[n(2)] pub(super) count: u64,
-    #[n(3)] pub(super) values: Vec<Partial>,
-    /// Whether a sum needed too many digits, so that the values are incomplete.
-    #[n(4)] pub(super) has_overflowed: bool,
-}
-
-impl Span {
-    pub(super) fn add(&mut self, values: &[Option<Decimal>]) {
-        if self.count == 0 {
-            self.values = vec![Partial::default(); values.len()];
-        }
-        self.count += 1;
-        for (partial, value) in self.values.iter_mut().zip(values) {
-            self.has_overflowed |= partial.add(*value).is_err();
-        }
-    }
-
-    fn merge(&mut self, other: &Self) {
-        if self.count == 0 {
-            self.values = vec![Partial::default(); other.values.len()];
-        }
-        self.count += other.count;
-        self.has_overflowed |= other.has_overflowed;
-        for (partial, more) in self.values.iter_mut().zip(&other.values) {
-            self.has_overflowed |= partial.merge(more).is_err();
-        }
-    }
-}
-
 /// The spans of each key.
 pub(super) type Spans = BTreeMap<String, VecDeque<Span>>;
 
-/// A [`Window`] in milliseconds.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Shape {
-    length: i64,
-    every: i64,
-    is_session: bool,
+/// Where windows start and end.
+#[derive(Clone, Debug)]
+pub(super) enum Shape {
+    /// A window is this many steps of the grid.
+    Panes {
+        grid: Grid,
+        count: i64,
+    },
+    Session {
+        gap: i64,
+    },
 }
 
 impl Shape {
-    pub(super) fn of(window: Window) -> Self {
-        let is_session = matches!(window, Window::Session(_));
-        Self { length: millis(window.length()), every: millis(window.every()), is_session }
+    pub(super) fn of(pipeline: &Pipeline) -> Result<Option<Self>, Error> {
+        let Some(window) = pipeline.window else { return Ok(None) };
+        let length = millis(window.length());
+        let count = length.checked_div(millis(window.every())).unwrap_or(1);
+        let panes = pipeline.grid()?.map(|grid| Self::Panes { grid, count });
+        Ok(panes.or(Some(Self::Session { gap: length })))
     }
 
     /// Returns the start and the end of one event's span.
-    pub(super) const fn bounds(self, time: i64) -> (i64, i64) {
-        let start = if self.is_session { time } else { time - time.rem_euclid(self.every) };
-        (start, start + self.every)
+    pub(super) fn bounds(&self, time: i64) -> (i64, i64) {
+        match self {
+            Self::Panes { grid, .. } => grid.bounds(time),
+            Self::Session { gap } => (time, time + gap),
+        }
+    }
+
+    /// Returns the earliest start of a window for an event that isn't late, and the earliest end
+    /// of any window that hasn't closed.
+    pub(super) fn first_open(&self, watermark: i64) -> (i64, i64) {
+        match self {
+            Self::Panes { grid, count } => {
+                (grid.shift(watermark, 1 - count), grid.shift(watermark, 1))
+            }
+            Self::Session { .. } => (watermark, watermark),
+        }
     }
 
     /// Whether any window that the event would belong to may have closed.
-    pub(super) const fn is_late(self, time: i64, watermark: i64) -> bool {
-        if self.is_session { time < watermark } else { self.bounds(time).1 <= watermark }
+    pub(super) fn is_late(&self, time: i64, watermark: i64) -> bool {
+        time < watermark && (self.is_session() || self.bounds(time).1 <= watermark)
+    }
+
+    const fn is_session(&self) -> bool {
+        matches!(self, Self::Session { .. })
     }
 
     /// Returns the span for these bounds. Sessions that overlap them become one.
-    pub(super) fn span(self, spans: &mut VecDeque<Span>, (start, end): (i64, i64)) -> &mut Span {
+    pub(super) fn span<'a>(
+        &self,
+        spans: &'a mut VecDeque<Span>,
+        (start, end): (i64, i64),
+    ) -> &'a mut Span {
         let is_before =
-            |span: &Span| if self.is_session { span.end <= start } else { span.start < start };
+            |span: &Span| if self.is_session() { span.end <= start } else { span.start < start };
         let is_part =
-            |span: &Span| if self.is_session { span.start < end } else { span.start == start };
+            |span: &Span| if self.is_session() { span.start < end } else { span.start == start };
         let at = spans.partition_point(is_before);
         if !spans.get(at).is_some_and(is_part) {
-            spans.insert(at, Span { start, end, ..Span::default() });
+            spans.insert(at, Span::new(start, end));
         }
         while spans.get(at + 1).is_some_and(is_part)
             && let Some(next) = spans.remove(at + 1)
@@ -105,17 +95,16 @@ impl Shape {
     }
 
     /// Takes a key's first window out of its spans.
-    fn close(self, spans: &mut VecDeque<Span>) -> Option<Span> {
-        if self.length == self.every {
-            return spans.pop_front();
-        }
+    fn close(&self, spans: &mut VecDeque<Span>) -> Option<Span> {
+        let Self::Panes { grid, count: 2.. } = self else { return spans.pop_front() };
         let end = spans.front()?.end;
-        let mut window = Span { start: end - self.length, end, ..Span::default() };
+        let mut window = Span::new(self.first_open(end - 1).0, end);
+        let next_end = grid.shift(end, 1);
         for pane in spans.iter_mut().take_while(|pane| pane.start < end) {
             window.merge(pane);
-            pane.end = end + self.every;
+            pane.end = next_end;
         }
-        if spans.front()?.start == window.start {
+        while spans.front().is_some_and(|pane| pane.start < self.first_open(end).0) {
             spans.pop_front();
         }
         Some(window)
@@ -125,6 +114,7 @@ impl Shape {
 #[derive(Debug, Default)]
 pub(super) struct Windows {
     pub(super) spans: Spans,
+    pub(super) keys: StoredKeys,
     /// The end of each key's first window.
     ends: BTreeSet<(i64, String)>,
     pub(super) bytes: usize,
@@ -132,7 +122,8 @@ pub(super) struct Windows {
 
 fn size(key: &str, spans: &VecDeque<Span>) -> usize {
     let values = spans.front().map_or(0, |span| span.values.len());
-    KEY_BYTES + 2 * key.len() + spans.len() * (SPAN_BYTES + values * VALUE_BYTES)
+    let samples: usize = spans.iter().map(Span::sample_bytes).take_while(|bytes| *bytes > 0).sum();
+    KEY_BYTES + 2 * key.len() + spans.len() * (SPAN_BYTES + values * VALUE_BYTES) + samples
 }
 
 impl Windows {
@@ -141,6 +132,8 @@ impl Windows {
         if let Some(first) = spans.front() {
             self.bytes -= size(&key, &spans);
             self.ends.remove(&(first.end, key.clone()));
+        } else {
+            self.keys.insert(&key);
         }
         let outcome = change(&mut spans);
         if spans.capacity() > 4 * spans.len() {
@@ -150,11 +143,13 @@ impl Windows {
             self.bytes += size(&key, &spans);
             self.ends.insert((first.end, key.clone()));
             self.spans.insert(key, spans);
+        } else {
+            self.keys.remove(&key);
         }
         outcome
     }
 
-    pub(super) fn add(&mut self, shape: Shape, more: Spans) {
+    pub(super) fn add(&mut self, shape: &Shape, more: Spans) {
         for (key, new) in more {
             self.edit(key, |spans| {
                 new.iter().for_each(|span| shape.span(spans, (span.start, span.end)).merge(span));
@@ -167,13 +162,18 @@ impl Windows {
     }
 
     /// Returns the end of the last open window.
-    pub(super) fn last_end(&self, shape: Shape) -> Option<i64> {
+    pub(super) fn last_end(&self, shape: &Shape) -> Option<i64> {
         let last = self.spans.values().filter_map(VecDeque::back);
-        last.map(|span| span.end.max(span.start + shape.length)).max()
+        match shape {
+            Shape::Panes { grid, count } => {
+                Some(grid.shift(last.map(|span| span.start).max()?, *count))
+            }
+            Shape::Session { .. } => last.map(|span| span.end).max(),
+        }
     }
 
     /// Closes the next window that is due, in the order of their ends and keys.
-    pub(super) fn close(&mut self, shape: Shape, watermark: i64) -> Option<(String, Span)> {
+    pub(super) fn close(&mut self, shape: &Shape, watermark: i64) -> Option<(String, Span)> {
         let key = self.ends.first().filter(|_| self.is_due(watermark))?.1.clone();
         let window = self.edit(key.clone(), |spans| shape.close(spans))?;
         Some((key, window))

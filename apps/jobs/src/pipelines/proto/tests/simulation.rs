@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aether_tables::time::Times;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -14,11 +15,11 @@ const DELAY: i64 = 10;
 /// An event's second, key and value.
 type Event = (i64, &'static str, i64);
 
-struct World {
+pub(super) struct World {
     seed: u64,
-    random: ChaCha8Rng,
-    pipeline: Pipeline,
-    limits: Limits,
+    pub(super) random: ChaCha8Rng,
+    pub(super) pipeline: Pipeline,
+    pub(super) limits: Limits,
 }
 
 impl Drop for World {
@@ -32,7 +33,7 @@ impl Drop for World {
     }
 }
 
-fn worlds(default: u64) -> impl Iterator<Item = World> {
+pub(super) fn worlds(default: u64) -> impl Iterator<Item = World> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let all = 0..number("AETHER_SEEDS").unwrap_or(default);
     number("AETHER_SEED").map_or(all, |one| one..one + 1).map(World::new)
@@ -77,7 +78,11 @@ impl World {
     }
 
     /// Recovers a part and runs it to the source's end. A map reorders its lines at random.
-    fn finish(&mut self, mut stored: Stored, mut written: impl FnMut(&Stored)) -> Stored {
+    pub(super) fn finish(
+        &mut self,
+        mut stored: Stored,
+        mut written: impl FnMut(&Stored),
+    ) -> Stored {
         let mut part =
             Part::recover(&self.pipeline, 0, self.limits, stored.journal.clone()).unwrap();
         loop {
@@ -89,7 +94,7 @@ impl World {
                         let mut lines: Vec<_> = lines(input).collect();
                         let turn = self.random.random_range(0..lines.len());
                         lines.rotate_left(turn);
-                        Ok(Some(lines.join(&b'\n')))
+                        Ok(Mapped::Printed(lines.join(&b'\n')))
                     };
                     part.read(page, Now { wall: 0, running: 0 }, &mut map).unwrap();
                 }
@@ -142,7 +147,7 @@ fn model(window: Window, events: &[Event]) -> (Vec<String>, Vec<String>) {
         }
     }
     let results = windows.into_iter().map(|((end, key, start), values)| {
-        let [start, end] = [start, end].map(|second| time::show(second * 1000));
+        let [start, end] = [start, end].map(|second| Times::default().show(second * 1000));
         let folds = format!(r#""count":{},"sum":{}"#, values.len(), values.iter().sum::<i64>());
         format!(r#"{{"start":"{start}","end":"{end}","key":"{key}",{folds}}}"#)
     });

@@ -1,0 +1,164 @@
+//! Messages that are tables. Each is read by itself, since each may come from another sender.
+
+use std::{io::Read as _, ops::Range};
+
+use aether_tables::{
+    Decimal::{self as DecimalMark, Comma, Point},
+    Decoder, Evidence, FirstRow, Fit, Form, Hints, Row, SAMPLE_BYTES, needs_decoder,
+};
+
+use super::keys::quoted;
+use crate::fold::{Decimal, is_missing};
+
+/// A column that a pipeline reads.
+#[derive(Debug)]
+pub(super) struct Column<'a> {
+    pub(super) name: &'a str,
+    pub(super) is_numeric: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Table {
+    form: Form,
+    /// The rows that are events, one after the other.
+    text: Vec<u8>,
+    rows: Vec<Range<u32>>,
+    /// The indexes of the columns that are read as numbers.
+    numeric: Vec<usize>,
+    /// The decimal mark of all messages: the given one, or a point if commas separate the cells.
+    fixed_mark: Option<DecimalMark>,
+    /// The marks that are given, or else that some number of this message needs.
+    proven_marks: Vec<DecimalMark>,
+}
+
+/// Returns a message as UTF-8, if it is in another encoding that is recognized or given.
+pub(super) fn decode(payload: &[u8], hints: &Hints) -> Result<Option<Vec<u8>>, String> {
+    if hints.encoding.is_none() && !needs_decoder(payload).map_err(|error| error.to_string())? {
+        return Ok(None);
+    }
+    let mut text = Vec::new();
+    let outcome = Decoder::new(payload, hints.encoding).read_to_end(&mut text);
+    outcome.map(|_| Some(text)).map_err(|error| error.to_string())
+}
+
+fn detect(text: &[u8], columns: &[Column], hints: &Hints) -> Result<Form, String> {
+    const ADVICE: &str = "start each message with the header, or pass --columns";
+    let start = &text[..text.len().min(SAMPLE_BYTES)];
+    let wanted: Vec<_> = columns.iter().map(|column| column.name).collect();
+    let mut form = Form::detect(start, &wanted, hints).map_err(|error| match error {
+        aether_tables::Error::ColumnNotFound { .. } => format!("{error}; {ADVICE}"),
+        _ => error.to_string(),
+    })?;
+    form.check_header(start).map_err(|error| error.to_string())?;
+    let is_guessed = wanted.is_empty() && hints.columns.is_empty() && hints.header_line.is_none();
+    let has_rows = !text[form.header.end..].trim_ascii().is_empty();
+    if is_guessed && (form.first_row() != FirstRow::Names || !has_rows) {
+        return Err(format!("the first row may not be a header: {ADVICE} or --header-line"));
+    }
+    // Rows above the header that would fit below it are no title.
+    let is_event = |row: Row| {
+        row.len() > 2 && !row.cell(row.len() - 1).is_empty() && form.fit(&row) == Ok(Fit::Data)
+    };
+    let mut above = form.dialect.rows(&text[..form.header.start]);
+    if hints.header_line.is_none() && above.any(|row| is_event(row.row())) {
+        return Err(format!("there are rows above the header: {ADVICE} or --header-line"));
+    }
+    // A header may have a name in another case.
+    for (index, name) in form.columns.iter().zip(wanted) {
+        name.clone_into(&mut form.names[*index]);
+    }
+    Ok(form)
+}
+
+impl Table {
+    /// Fails if the form is unknown, or a flaw puts several rows in doubt.
+    pub(super) fn read(payload: &[u8], columns: &[Column], hints: &Hints) -> Result<Self, String> {
+        let decoded = decode(payload, hints)?;
+        let all = decoded.as_deref().unwrap_or(payload);
+        let form = detect(all, columns, hints)?;
+        let numeric = form.columns.iter().zip(columns).filter(|(_, column)| column.is_numeric);
+        let numeric: Vec<_> = numeric.map(|(index, _)| *index).collect();
+        let mut proven_marks = Vec::from_iter(hints.decimal);
+        let mut text = Vec::new();
+        let mut rows = Vec::new();
+        for row in form.dialect.rows(&all[form.header.end..]) {
+            let row = row.row();
+            match form.fit(&row) {
+                Ok(Fit::Empty | Fit::Header) => continue,
+                Err(flaw) if !form.can_skip(&row, flaw) => return Err(row.explain(flaw)),
+                Ok(Fit::Data) if hints.decimal.is_none() => {
+                    for index in &numeric {
+                        if let Evidence::Proves(mark) = Evidence::of(&row.cell(*index))
+                            && !proven_marks.contains(&mark)
+                        {
+                            proven_marks.push(mark);
+                        }
+                    }
+                }
+                _ => {}
+            }
+            let start = text.len() as u32;
+            text.extend(row.bytes().strip_suffix(b"\r").unwrap_or(row.bytes()));
+            rows.push(start..text.len() as u32);
+        }
+        let fixed_mark = hints.decimal.or((form.dialect.separator == b',').then_some(Point));
+        Ok(Self { form, text, rows, numeric, fixed_mark, proven_marks })
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = &[u8]> {
+        self.rows.iter().map(|row| &self.text[row.start as usize..row.end as usize])
+    }
+
+    /// Returns one of the rows as an object: all its cells, or only those that are read.
+    pub(super) fn to_json(&self, text: &[u8], is_whole: bool) -> Result<String, String> {
+        let row = self.form.dialect.rows(text).next().ok_or("empty row")?;
+        let row = row.row();
+        self.form.fit(&row).map_err(|flaw| flaw.to_string())?;
+        let mut fields = Vec::new();
+        for (index, name) in self.form.names.iter().enumerate().take(row.len()) {
+            if !is_whole && !self.form.columns.contains(&index) {
+                continue;
+            }
+            let cell = row.cell(index);
+            let json = match str::from_utf8(&cell) {
+                Ok(cell) if self.numeric.contains(&index) => self.number(cell),
+                Ok(cell) => Ok(quoted(cell)),
+                Err(_) => Err("invalid UTF-8: pass --encoding".into()),
+            };
+            let json = json.map_err(|why| format!("column {name}: {why}"))?;
+            fields.push(format!("{}:{json}", quoted(name)));
+        }
+        Ok(format!("{{{}}}", fields.join(",")))
+    }
+
+    /// Returns a cell as JSON. One that is no number with any mark stays a text.
+    fn number(&self, cell: &str) -> Result<String, String> {
+        let bytes = cell.as_bytes();
+        let mark = match (Evidence::of(bytes), &self.proven_marks[..]) {
+            (Evidence::None, _) => self.fixed_mark.unwrap_or(Point),
+            (Evidence::Proves(mark), _) | (Evidence::Ambiguous, &[mark]) => mark,
+            (_, []) if self.fixed_mark.is_some() && !cell.contains(',') => Point,
+            _ => {
+                return Err(format!(
+                    "ambiguous number {cell}: pass `--decimal {Comma}` or `--decimal {Point}`"
+                ));
+            }
+        };
+        if let Some(fixed) = self.fixed_mark.filter(|fixed| *fixed != mark) {
+            return Err(format!(
+                "{cell:.60} is among numbers with a decimal {mark}, but a {fixed} is expected: \
+                 pass `--decimal {mark}`"
+            ));
+        }
+        let number = mark.read(bytes).and_then(|plain| Decimal::parse(plain.as_bytes()).ok()?);
+        Ok(match number {
+            // It may also be a key, such as a postcode.
+            Some(_) if matches!(bytes, [b'0', b'0'..=b'9', ..]) && !cell.contains(',') => {
+                quoted(cell)
+            }
+            Some(number) => number.to_string(),
+            None if is_missing(bytes) => "null".into(),
+            None => quoted(cell),
+        })
+    }
+}
