@@ -36,7 +36,7 @@ COMMON = f"""--from sensors.* --time at --by device --value celsius --fold sum,m
     --delay {DELAY}s --idle 1h"""
 
 # Events are up to a minute out of order. Some are days late, from the year 2100, without a value,
-# or cut off. None is nearly late, since the clock moves the watermark during a pause.
+# or cut off. None is nearly late, since each part has its own watermark.
 GENERATE = f"""
     create table lines as select n, left(json_object(
         'at', strftime(make_timestamp(1000000 * ({START} + n - (hash(n, 1) % 60)::bigint + case

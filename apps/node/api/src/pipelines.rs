@@ -51,6 +51,9 @@ pub struct PipelinePart {
     pub state: String,
     /// Why the part isn't running.
     pub reason: Option<String>,
+    /// What seems wrong although it runs, such as that it rejects every event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// The member that holds its lease.
     pub node: Option<String>,
     /// The messages of the source's stream, of any subject, that it has yet to read.
@@ -154,6 +157,7 @@ impl From<PartStatus> for PipelinePart {
         Self {
             state: part.state.to_string(),
             reason: part.reason,
+            warning: part.warning.map(|warning| warning.to_string()),
             node: part.node.map(|node| node.to_string()),
             lag: part.lag,
             watermark: part.watermark,
@@ -169,6 +173,8 @@ fn steps(pipeline: &pipelines::Pipeline) -> Vec<String> {
         Some(Map::Function(function)) => vec![format!("function {function}")],
         _ => Vec::new(),
     };
+    steps.extend(pipeline.skips_bad_lines.then(|| "skip bad lines".to_owned()));
+    steps.extend(pipeline.format.iter().map(|format| format!("format {format}")));
     steps.extend(pipeline.grep.iter().map(|regex| format!("grep {regex}")));
     steps.extend(pipeline.conditions.iter().map(|condition| format!("where {condition}")));
     let delay = humantime::format_duration(pipeline.delay);
@@ -176,12 +182,15 @@ fn steps(pipeline: &pipelines::Pipeline) -> Vec<String> {
     let folds: Vec<_> = pipeline.folds.iter().map(ToString::to_string).collect();
     let lists = [
         ("time", pipeline.time.as_slice()),
+        ("time format", pipeline.time_format.as_slice()),
+        ("time zone", pipeline.time_zone.as_slice()),
         ("by", &pipeline.by),
         ("value", &pipeline.values),
         ("fold", &folds),
     ];
     let given = lists.into_iter().filter(|(_, names)| !names.is_empty());
     steps.extend(given.map(|(what, names)| format!("{what} {}", names.join(","))));
+    steps.extend(pipeline.top.map(|top| format!("top {top}")));
     steps
 }
 

@@ -2,11 +2,12 @@
 
 pub mod cli;
 pub(crate) mod commands;
+mod csv;
 mod routes;
 
 use std::time::Duration;
 
-use aether_jobs::pipelines::{PipelineStatus, Pipelines};
+use aether_jobs::pipelines::{PipelineStatus, Pipelines, Warning};
 use aether_mesh::Node;
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
@@ -37,14 +38,27 @@ impl PipelinesFeature {
 fn finding(status: PipelineStatus) -> Option<Finding> {
     let name = &status.pipeline.name;
     let part = status.parts.iter().max_by_key(|part| part.state)?;
-    let reason = part.reason.as_ref()?.lines().next()?;
+    let mut advice = format!("see `aether pipeline status {name}`");
+    let mut hinders = true;
+    let says = if let Some(reason) = &part.reason {
+        format!("pipeline {name} is {}: {}", part.state, reason.lines().next()?)
+    } else {
+        let warnings = status.parts.iter().filter_map(|part| part.warning.as_ref());
+        let warning = warnings.min_by_key(|warning| **warning == Warning::FiltersAll)?;
+        // Without windows it may be an alarm, which has had no cause.
+        hinders = *warning != Warning::FiltersAll || status.pipeline.window.is_some();
+        if let Warning::RejectsAll(_) = warning {
+            advice = format!("see why with `aether pipeline tail {name} --rejected`");
+        }
+        format!("pipeline {name} {warning}")
+    };
     Some(Finding {
         about: "pipeline".into(),
-        hinders: true,
+        hinders,
         critical: false,
         key: None,
-        says: format!("pipeline {name} is {}: {reason}", part.state),
-        advice: Some(format!("see `aether pipeline status {name}`")),
+        says,
+        advice: Some(advice),
     })
 }
 

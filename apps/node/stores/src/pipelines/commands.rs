@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use aether_jobs::pipelines::{self, SUBJECT_FIELD};
+use aether_jobs::pipelines::{self, EventFormat, Period, SUBJECT_FIELD, Window};
 use aether_node_api::pipelines::{Pipeline, PipelineCounts, PipelineMessage};
 use aether_node_frame::terminal::{
     Common, Connected, Output,
@@ -13,12 +13,16 @@ use aether_node_frame::terminal::{
     output::{self, sanitize},
     until_stopped, watch_for,
 };
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use data_encoding::BASE64;
 use futures::StreamExt as _;
 use indicatif::HumanBytes;
+use serde::de::IgnoredAny;
 
-use super::cli::{self, Create, PipelineCommand, Tail};
+use super::{
+    cli::{self, Create, OutFormat, PipelineCommand, Tail, period_like},
+    csv::Rows,
+};
 
 /// How often `tail` checks that the pipeline runs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -57,10 +61,7 @@ async fn create(format: Output, node: &Connected, args: Create) -> anyhow::Resul
     let pipeline = args.into_pipeline()?;
     pipeline.check().map_err(|error| Usage(error.to_string()))?;
     let created = node.explain(node.client.create_pipeline(&pipeline, &key).await)?;
-    let is_by_subject = pipeline.by.iter().any(|field| field == SUBJECT_FIELD);
-    if pipeline.parts > 1 && pipeline.window.is_some() && !is_by_subject {
-        output::note("note: a key that comes on several subjects may get a result from each part");
-    }
+    notes(&pipeline).iter().for_each(|note| output::note(&format!("note: {note}")));
     if format == Output::Json {
         return Ok(output::json(&created)?);
     }
@@ -69,7 +70,47 @@ async fn create(format: Output, node: &Connected, args: Create) -> anyhow::Resul
     Ok(())
 }
 
+/// Says what is assumed, and which settings may not do what is expected.
+fn notes(pipeline: &pipelines::Pipeline) -> Vec<String> {
+    let mut notes = Vec::new();
+    let is_by_subject = pipeline.by.iter().any(|field| field == SUBJECT_FIELD);
+    if pipeline.parts > 1 && pipeline.window.is_some() && !is_by_subject {
+        notes.push("a key that comes on several subjects may get a result from each part".into());
+    }
+    if let Some(Window::Tumbling(length)) = pipeline.window
+        && let Some(period) = period_like(length)
+        && !matches!(period, Period::Minute | Period::Hour | Period::Day)
+    {
+        notes.push(format!(
+            "windows of this length count from Thursday, 1 January 1970; for those of the \
+             calendar, use --window {period}"
+        ));
+    }
+    if pipeline.idle < Duration::from_secs(1) {
+        notes.push("any pause of a second closes windows; the opposite is --idle never".into());
+    }
+    if pipeline.format.is_some() && pipeline.window.is_some() && pipeline.time.is_none() {
+        notes.push("events count at their arrival; for their own times, pass --time".into());
+    }
+    if let Some(EventFormat::Csv(hints)) = &pipeline.format {
+        if hints.columns.is_empty() {
+            notes.push("each message must have a header; otherwise pass --columns".into());
+        }
+        if hints.decimal.is_none() {
+            notes
+                .push("between commas, 1.200 has a decimal point; otherwise pass --decimal".into());
+        }
+    }
+    notes
+}
+
 async fn tail(format: Output, node: &Connected, args: &Tail) -> anyhow::Result<()> {
+    ensure!(
+        format != Output::Json || args.out_format.is_none(),
+        Usage("--out-format and `-o json` are two formats: pass one".into())
+    );
+    let columns = if args.rejected { &["reason", "detail", "sequence", "event"][..] } else { &[] };
+    let mut rows = Rows::new(columns, io::stdout().is_terminal());
     let name = &args.name;
     let kind = if args.rejected { pipelines::Output::Rejected } else { pipelines::Output::Results };
     let mut after = args.after.or(args.all.then_some(0));
@@ -82,21 +123,31 @@ async fn tail(format: Output, node: &Connected, args: &Tail) -> anyhow::Result<(
         }
         let message = next?;
         after = Some(message.sequence);
-        print_message(format, &message)?;
+        let PipelineMessage { sequence, text, .. } = &message;
+        match args.out_format {
+            Some(OutFormat::Csv) => rows
+                .write(&mut io::stdout(), text)
+                .with_context(|| format!("can't print message {sequence} as CSV"))?,
+            Some(OutFormat::Jsonl) if serde_json::from_str::<IgnoredAny>(text).is_err() => {
+                output::json(text)?
+            }
+            _ => print_message(format, &message)?,
+        }
     }
     Ok(())
 }
 
 /// Says why no results may come, whenever the pipeline's state changes. Never returns.
 async fn warn_of_trouble(node: &Connected, name: &str) {
-    let mut state = String::new();
+    let mut known = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if let Ok(pipeline) = node.client.pipeline(name).await
-            && pipeline.state != state
-        {
+        let Ok(pipeline) = node.client.pipeline(name).await else { continue };
+        let has_warning = pipeline.parts.iter().any(|part| part.warning.is_some());
+        let state = Some((pipeline.state.clone(), has_warning));
+        if state != known {
             troubles(&pipeline).iter().for_each(|line| output::note(line));
-            state = pipeline.state;
+            known = state;
         }
     }
 }
@@ -181,10 +232,11 @@ fn print_status(pipeline: &Pipeline) -> io::Result<()> {
     troubles(pipeline).iter().try_for_each(|line| output::line(line))
 }
 
-/// Returns the lines that say why parts aren't running.
+/// Returns the lines that say why parts aren't running, or give no results.
 fn troubles(pipeline: &Pipeline) -> Vec<String> {
     let mut lines = Vec::new();
     for (number, part) in pipeline.parts.iter().enumerate() {
+        lines.extend(part.warning.iter().map(|text| sanitize(&format!("part {number} {text}"))));
         if let Some(reason) = &part.reason {
             lines
                 .extend(format!("part {number} is {}: {reason}", part.state).lines().map(sanitize));
