@@ -35,10 +35,11 @@ pub fn respelled_id(id_or_name: &str) -> Option<String> {
 pub fn peer(text: &str) -> Result<PeerId, &'static str> {
     const START: &str = "12D3KooW";
     const LENGTH: usize = 52;
+    const HASHED_LENGTH: usize = 46;
     let text = trim(text);
     let id = text.rsplit_once("/p2p/").map_or(text, |(_, id)| id);
     // The start of an id can be a valid id too, but that of no key.
-    let is_cut = id.len() < LENGTH && (id.starts_with(START) || START.starts_with(id));
+    let is_cut = id.len() < if id.starts_with(START) { LENGTH } else { HASHED_LENGTH };
     id.parse().ok().filter(|_| !is_cut).ok_or_else(|| match id.get(..START.len()) {
         Some(start) if start != START && start.eq_ignore_ascii_case(START) => {
             "capitals matter in a peer id: copy it as `aether peers` lists it"

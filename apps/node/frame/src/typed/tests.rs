@@ -38,7 +38,8 @@ fn no_text_panics_or_changes_its_meaning() {
     for text in extend(String::new()).flat_map(extend).flat_map(extend) {
         let text = &text[..];
         assert_extends(text, duration(text), humantime::parse_duration(text).ok());
-        assert_extends(text, size(text), parse_size::parse_size(text).ok());
+        // With a space after it, the library took the unit E for an empty exponent.
+        assert_extends(text, size(text), parse_size::parse_size(text.trim_end()).ok());
         assert_extends(text, number::<i64>(text), text.parse().ok());
         assert_extends(text, socket(text), text.parse().ok());
         assert_extends(text, multiaddress(text), text.parse().ok());
