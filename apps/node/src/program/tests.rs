@@ -1,3 +1,6 @@
+mod kinds;
+mod values;
+
 use aether_node_frame::{
     server::{Listeners, Route, Shutdown},
     settings::Sources,

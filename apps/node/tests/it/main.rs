@@ -50,5 +50,6 @@ mod support;
 mod testnet;
 mod topics;
 mod traces;
+mod typed;
 mod upgrade;
 mod writes;

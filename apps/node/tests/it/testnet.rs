@@ -40,6 +40,7 @@ async fn nothing_is_left_running_and_state_stays_until_reset() {
     assert_eq!(testnet.nodes("up --detach")[0]["pid"], first["pid"]);
     assert!(failure(&testnet.run("up -n 2"), 1).contains("not 2"));
     assert!(failure(&testnet.run("kill 2"), 1).contains("no node 2"));
+    assert!(stderr(&testnet.run("heal")).contains("nothing changed"));
     let on = |node: &Value, line: &str| {
         let data = ["--data", node["data"].as_str().unwrap()];
         output(aether(testnet.0.path()).args(data).args(line.split(' ')))

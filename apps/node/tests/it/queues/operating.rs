@@ -95,6 +95,14 @@ async fn streams_are_read_limited_purged_and_deleted() {
     }
     assert_eq!(stream("purge orders --subject o.tea --keep 1"), "1 purged\n");
     assert_eq!(payloads("read orders"), ["b", "d"]);
+    for line in
+        ["stream purge orders --subject o.tea --keep 1", "stream limit orders --max-messages 3"]
+    {
+        assert!(stderr(&queue(&node, &words(line))).contains("nothing changed"), "{line}");
+    }
+    for flag in ["messages", "bytes", "per-subject", "age"] {
+        failure(&queue(&node, &words(&format!("stream limit orders --max-{flag} 0"))), 1);
+    }
     stream("delete-consumer orders bill");
     assert!(!stream("show orders").contains("bill"));
     stream("delete orders");
