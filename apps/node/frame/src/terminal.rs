@@ -17,7 +17,7 @@ mod waiting;
 pub use self::{
     connected::Connected,
     exit::{Interrupted, NetworkProblem, NoNode, TimedOut},
-    flags::{Common, Output, hex_id, lifetime, ticket, time, whole_lifetime},
+    flags::{Common, Output, hex_id, lifetime, size_limit, ticket, time, whole_lifetime},
     input::{read_stdin, read_ticket},
     remote::{Remote, Secret},
     running::{block_on, block_on_stdin, runtime},

@@ -56,6 +56,15 @@ impl Common {
     }
 }
 
+/// Parses a limit on a size. Scripts may have `1000` for bytes, so that only warns.
+pub fn size_limit(text: &str) -> Result<u64, String> {
+    let bytes = typed::size(text)?;
+    if typed::lacks_unit(text) {
+        output::note(&format!("warning: {text} is read as bytes; add a unit, as in {text}GiB"));
+    }
+    Ok(bytes)
+}
+
 /// Parses how long to wait. Nobody waits for months, so `5M` is refused.
 pub fn time(text: &str) -> Result<Duration, String> {
     if typed::has_bare_months(text) {

@@ -22,7 +22,7 @@ pub fn lacks_unit(text: &str) -> bool {
     decimal(text).is_ok_and(|bytes| bytes > 0.0 && bytes <= 1024.0)
 }
 
-/// Parses a size above which data is deleted or moved, so that a forgotten unit does harm.
+/// Parses a size that is useless if it is only a few bytes, as when its unit was forgotten.
 pub fn capacity(text: &str) -> Result<u64, String> {
     let text = trim(text);
     if lacks_unit(text) {

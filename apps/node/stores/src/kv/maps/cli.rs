@@ -42,7 +42,7 @@ pub enum KvMap {
         #[arg(long, value_parser = typed::number::<u8>)]
         replicas: Option<u8>,
         /// Size at which a shard splits automatically [default: 1 GiB]
-        #[arg(long, value_name = "SIZE", value_parser = typed::capacity)]
+        #[arg(long, value_name = "SIZE", value_parser = terminal::size_limit)]
         split_size: Option<u64>,
     },
     /// Join a map, and wait for this node's shards; joining continues if interrupted

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use aether_node_frame::{terminal::lifetime, typed};
+use aether_node_frame::{
+    terminal::{lifetime, size_limit},
+    typed,
+};
 use clap::{Args, Subcommand};
 
 use super::{Limit, limit};
@@ -67,7 +70,7 @@ pub struct LimitArgs {
     #[arg(long, value_name = "MESSAGES", value_parser = limit::<u64>)]
     pub(crate) max_messages: Option<Limit<u64>>,
     /// Maximum total size, such as 500MB, or none
-    #[arg(long, value_name = "SIZE", value_parser = typed::or_none(typed::capacity))]
+    #[arg(long, value_name = "SIZE", value_parser = typed::or_none(size_limit))]
     pub(crate) max_bytes: Option<Limit<u64>>,
     /// Maximum number of messages per subject, or none
     #[arg(long, value_name = "MESSAGES", value_parser = limit::<u64>)]
