@@ -4,6 +4,7 @@ import csv
 import gzip
 import io
 import json
+import os
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -71,7 +72,10 @@ class Saver:
             if random.random() < 0.1:
                 data = gzip.compress(data)
             name = f"{random.randrange(100)}-{number}{random.choice(ENDINGS)}"
-            sizes.append((random.choice(folders) / name).write_bytes(data))
+            path = random.choice(folders) / name
+            sizes.append(path.write_bytes(data))
+            # A shared file that has just changed counts as a log whose last line is unfinished.
+            os.utime(path, (0, 0))
         return max(sizes)
 
     def json_lines(self, rows: list[Row]) -> str:

@@ -1,7 +1,7 @@
 """However a table is saved, ordered, split and spread over nodes, a job gives what DuckDB gives
 for the clean table. Or it fails and names a flag, with which it then gives that.
 
-AETHER_SEED repeats one table, and AETHER_SEEDS sets their number.
+TABLE_SEED repeats one table, and TABLES sets their number.
 """
 
 import json
@@ -116,20 +116,20 @@ def judge(case: Case, expected: Result, way: str, nodes: list[Node]) -> str:
     while (ran := subprocess.run(command, capture_output=True, check=False)).returncode:
         said = ran.stderr.decode()
         named = [flag for flag in saver.remedies if flag in said and flag not in command]
-        assert named and ", line " in said, f"AETHER_SEED={case.seed}: {command}\n{said}"
+        assert named and ", line " in said, f"TABLE_SEED={case.seed}: {command}\n{said}"
         command += [named[0], *saver.remedies[named[0]]]
         outcome = f"equal after asking for {named[0]}"
     lines = ran.stdout.splitlines()
     ours = [[*json.loads(line, parse_float=Decimal, parse_int=Decimal).values()] for line in lines]
     assert are_equal(ours, expected), (
-        f"AETHER_SEED={case.seed}: {command}\n{ours}\n{expected}\n{ran.stderr.decode()}"
+        f"TABLE_SEED={case.seed}: {command}\n{ours}\n{expected}\n{ran.stderr.decode()}"
     )
     return outcome
 
 
 def main() -> None:
-    seeds = range(int(os.environ.get("AETHER_SEEDS", "10000" if IS_ALL else "200")))
-    if seed := os.environ.get("AETHER_SEED"):
+    seeds = range(int(os.environ.get("TABLES", "10000" if IS_ALL else "200")))
+    if seed := os.environ.get("TABLE_SEED"):
         seeds = range(int(seed), int(seed) + 1)
     cases = [draw(seed) for seed in seeds]
     expected = ask_duckdb(cases)

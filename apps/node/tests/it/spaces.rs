@@ -99,7 +99,7 @@ async fn a_file_is_imported_whole_or_not_at_all_and_so_is_a_map_exported() {
     let rows: String = (0..2_500).map(|n| format!("k{n};{n}\n")).collect();
     write("cut.csv", &format!("key;value\n{rows}k2500"));
     let cut = failure(&run(&["import", "s", "m", "cut.csv"]), 1);
-    let expected = "nothing was imported from cut.csv: line 2502: incomplete row: only 1 of 2";
+    let expected = "nothing was imported from cut.csv: line 2502: row \"k2500\" has only 1 of 2";
     assert!(cut.contains(expected), "{cut}");
     write("cut.jsonl", &format!("{}{{", "{\"key\":\"a\",\"value\":1}\n".repeat(2_500)));
     let cut = failure(&run(&["import", "s", "m", "cut.jsonl"]), 1);
@@ -109,7 +109,7 @@ async fn a_file_is_imported_whole_or_not_at_all_and_so_is_a_map_exported() {
     let unnamed = failure(&run(&["import", "s", "m", "members.txt"]), 1);
     assert!(unnamed.contains("--key-column email"), "{unnamed}");
     let done = run(&["import", "s", "m", "members.txt", "--key-column", "email"]);
-    assert_eq!(stderr(&done), "1 keys imported\n");
+    assert_eq!(stderr(&done), "members.txt: assumed --separator tab\n1 keys imported\n");
     let row = "{\"age\":36,\"email\":\"ada@example.org\"}\n";
     assert_eq!(stdout(&run(&["get", "s", "m", "ada@example.org"])), row);
     // One value isn't text, so the export fails and leaves no file, not even a partial one.
