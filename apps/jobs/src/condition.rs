@@ -1,5 +1,7 @@
 //! Comparing one field of a row or an event with a value.
 
+mod calendar;
+mod columns;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -9,6 +11,7 @@ use std::{cmp::Ordering, fmt};
 use aether_tables::time::Times;
 use minicbor::{Decode, Encode};
 
+use self::calendar::{Span, compare_digits};
 use crate::fold::{Decimal, Number, is_missing};
 
 /// A comparison such as `celsius>30`, `room='cellar'` or `at>=2026-07-01`, with one of `<`, `<=`,
@@ -27,11 +30,13 @@ pub struct Condition {
 #[derive(Clone, Debug)]
 enum Operand {
     Number(Number),
-    Time(i64, Times),
-    /// A time of day or a month, whose digits order as text.
+    Time(Span),
+    /// A month, and its digits for the cells that are no times.
+    Month(Span, String),
+    /// A time of day or the like, whose digits order as text.
     Digits(String),
     Null,
-    Bool(String),
+    Bool(bool),
     /// A text without quotes.
     Word(String),
     Text(String),
@@ -40,6 +45,19 @@ enum Operand {
 /// Returns the bytes of a text with each digit as 0.
 fn shape(text: &[u8]) -> impl Iterator<Item = u8> {
     text.iter().map(|byte| if byte.is_ascii_digit() { b'0' } else { *byte })
+}
+
+/// Reads a truth value as databases and spreadsheets write it.
+fn truth(cell: &[u8]) -> Option<bool> {
+    const TRUE: &[&str] = &["true", "t", "yes", "y", "on", "1", "1.0", "wahr", "vrai"];
+    const FALSE: &[&str] = &["false", "f", "no", "n", "off", "0", "0.0", "falsch", "faux"];
+    let is_cell = |word: &&str| cell.eq_ignore_ascii_case(word.as_bytes());
+    if TRUE.iter().any(is_cell) { Some(true) } else { FALSE.iter().any(is_cell).then_some(false) }
+}
+
+/// Whether a cell is a date, and the value a word.
+fn is_date_and_word(cell: &[u8], value: &str) -> bool {
+    shape(cell).take(10).eq(*b"0000-00-00") && value.starts_with(char::is_alphabetic)
 }
 
 /// Whether a text is a number with a decimal comma or with groups of digits.
@@ -60,20 +78,27 @@ impl Operand {
         let text = value.trim_matches('"');
         let is_bare = text.len() == value.len();
         let number = Number::parse(text.as_bytes());
-        let time = || times.readings(text).or_else(|_| times.without_format().readings(text));
         let is_like = |model: &str| shape(text.as_bytes()).eq(model.bytes());
         if let Some(number) = number {
             if is_bare { Self::Number(number) } else { Self::Text(text.into()) }
-        } else if let Ok([first, _]) = time() {
-            Self::Time(first, times.clone())
+        } else if let Some(span) = Span::of(text, times) {
+            Self::Time(span)
+        } else if is_bare
+            && is_like("0000-00")
+            && let Some(month) = Span::month(text, times)
+        {
+            Self::Month(month, text.into())
         } else if !is_bare {
             Self::Text(text.into())
-        } else if ["00:00", "00:00:00", "0000-00"].into_iter().any(is_like) {
+        } else if ["00:00", "00:00:00", "0000-00"].into_iter().any(is_like)
+            || (is_like("0000-00-00") && times.beyond(text).is_some())
+        {
             Self::Digits(text.into())
         } else {
             match &*text.to_lowercase() {
                 "null" => Self::Null,
-                "true" | "false" => Self::Bool(text.into()),
+                "true" => Self::Bool(true),
+                "false" => Self::Bool(false),
                 _ => Self::Word(text.into()),
             }
         }
@@ -120,7 +145,7 @@ impl Test {
     }
 
     pub(crate) const fn is_of_times(&self) -> bool {
-        matches!(self.operand, Operand::Time(..))
+        matches!(self.operand, Operand::Time(_) | Operand::Month(..))
     }
 
     /// Whether it tells less from greater.
@@ -151,6 +176,8 @@ impl Test {
             Err(format!("can't compare \"{:.60}\" by --where {}: {why}", text(), self.condition))
         };
         let is_null = || cell.is_empty() || cell.eq_ignore_ascii_case(b"null");
+        // A word is unequal to any time, but digits may be the same time in another form.
+        let may_be_time = cell.first().is_some_and(u8::is_ascii_digit);
         let order = match &self.operand {
             Operand::Number(value) => match Decimal::parse(cell) {
                 Ok(found) => return Ok(self.holds_number(found)),
@@ -161,24 +188,27 @@ impl Test {
                     long => long.map(|found| found.cmp(value)),
                 },
             },
-            Operand::Time(..) | Operand::Digits(_) if is_missing(cell) => None,
-            Operand::Time(value, times) => {
-                let judge = |found: i64| self.accepts(Some(found.cmp(value)));
-                // The format may be that of another field.
-                let plain = |error| times.without_format().decide(&text(), judge).or(Err(error));
-                let outcome = times.decide(&text(), judge).or_else(plain);
-                return outcome.or_else(|error| fail(&error.to_string()));
-            }
-            Operand::Digits(value) => match cell.get(..value.len()) {
-                Some(start) if shape(start).eq(shape(value.as_bytes())) => {
-                    Some(start.cmp(value.as_bytes()))
+            Operand::Time(_) | Operand::Month(..) | Operand::Digits(_) if is_missing(cell) => None,
+            Operand::Time(span) => return span.holds(self, &text()).or_else(|why| fail(&why)),
+            Operand::Month(span, digits) => match span.holds(self, &text()) {
+                Ok(holds) => return Ok(holds),
+                Err(why) => match compare_digits(cell, digits) {
+                    None if self.is_ordering() || may_be_time => return fail(&why),
+                    order => order,
+                },
+            },
+            Operand::Digits(digits) => match compare_digits(cell, digits) {
+                None if self.is_ordering() || (may_be_time && digits.contains(':')) => {
+                    return fail("it isn't written like the value");
                 }
-                _ if self.is_ordering() => return fail("it isn't written like the value"),
-                _ => None,
+                order => order,
             },
             Operand::Null => is_null().then_some(Ordering::Equal),
-            Operand::Bool(value) => {
-                cell.eq_ignore_ascii_case(value.as_bytes()).then_some(Ordering::Equal)
+            Operand::Bool(value) => truth(cell).map(|found| found.cmp(value)),
+            Operand::Word(value) | Operand::Text(value)
+                if self.is_ordering() && is_date_and_word(cell, value) =>
+            {
+                return fail("the value isn't a time: write one like 2026-07-01");
             }
             _ if self.is_ordering() && is_null() => None,
             Operand::Word(_) if self.is_ordering() && Number::parse(cell).is_some() => {

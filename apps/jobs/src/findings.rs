@@ -164,6 +164,10 @@ impl Findings {
         notes.extend(self.bad_line.iter().map(|line| {
             format!("{line} is set aside (--list-bad-lines prints all): {}", line.text)
         }));
+        let query = &program.query;
+        if query.top.is_some() && query.window.is_some() && program.fields_in_key() > 1 {
+            notes.push("--top ranks the keys of all windows together, not those of each".into());
+        }
         let absent = self.absent(program).take(MAX_ENTRIES);
         notes.extend(absent.map(|name| format!("no row has the field {name:?}")));
         notes

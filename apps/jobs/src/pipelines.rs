@@ -77,6 +77,7 @@ mod pipeline;
 mod proto;
 mod publisher;
 mod report;
+mod rollup;
 mod runner;
 mod signed;
 mod sources;

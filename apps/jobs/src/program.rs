@@ -80,7 +80,8 @@ pub struct Columns {
     #[n(0)] pub by: Vec<String>,
     /// The columns to fold.
     #[n(1)] pub values: Vec<String>,
-    /// The decimal separator in CSV, `.` or `,`. By default, each file's first rows decide.
+    /// The decimal separator in CSV and in JSON's strings, `.` or `,`. By default, each table's
+    /// first rows decide.
     #[n(2)] pub decimal: Option<char>,
 }
 
@@ -94,6 +95,9 @@ impl Columns {
         let names = program.wanted_columns();
         let counts_rows = !names.is_empty() && !program.reading_folds().is_empty();
         let count = self.by.len().max(self.values.len());
+        require(count > 0 || counts_rows || names.is_empty(), || {
+            "nothing to print: name columns with --by, or count the rows with --fold count".into()
+        })?;
         require((count > 0 || counts_rows) && count <= MAX_COLUMNS, || {
             format!("invalid number of columns {count}: give 1 to {MAX_COLUMNS} to --by or --value")
         })?;

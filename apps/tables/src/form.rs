@@ -1,14 +1,18 @@
 //! The form of a table, which is decided once, and against which each row is checked.
 
 mod detect;
+mod doubt;
 
 use std::ops::Range;
 
-pub use self::detect::{FirstRow, SAMPLE_BYTES};
+pub use self::{
+    detect::{FirstRow, SAMPLE_BYTES},
+    doubt::Doubt,
+};
 use crate::{
     dialect::{Dialect, Quoting},
     hints::Hints,
-    row::{Flaw, Row},
+    row::{Flaw, Row, lead},
     scan::{count_lines, without_mark},
     text::windows_1252,
 };
@@ -34,6 +38,8 @@ pub struct Form {
     pub(crate) cells: Vec<Vec<u8>>,
     /// The [`initial`] of each of these cells.
     initials: u128,
+    /// The [`Row::lead`] of the first two of these cells.
+    leads: [u8; 2],
     header_line: u64,
     /// Whether quotes are only assumed to enclose cells: half of all TSV has no quoting.
     doubts_quotes: bool,
@@ -50,10 +56,10 @@ pub enum Fit {
     Header,
 }
 
-/// Returns a bit for a cell's first byte, in any case.
+/// Returns a bit for a cell's [`lead`].
 #[inline]
-fn initial(cell: &[u8]) -> u128 {
-    1 << cell.first().map_or(0, |byte| (byte | 0x20) & 0x7f)
+const fn initial(lead: u8) -> u128 {
+    1 << (lead & 0x7f)
 }
 
 /// Returns a cell as a name. One that isn't UTF-8 is read as Windows-1252.
@@ -81,7 +87,7 @@ impl Form {
             false => given().collect(),
         };
         while names.pop_if(|name| name.is_empty()).is_some() {}
-        let mark = initial("\u{feff}".as_bytes());
+        let mark = initial(lead("\u{feff}".as_bytes()));
         Self {
             dialect,
             header_line: count_lines(start.get(..header.start).unwrap_or_default()) + 1,
@@ -90,7 +96,8 @@ impl Form {
             columns: Vec::new(),
             limit: names.len(),
             names,
-            initials: cells.iter().fold(mark, |all, cell| all | initial(cell)),
+            initials: cells.iter().fold(mark, |all, cell| all | initial(lead(cell))),
+            leads: [0, 1].map(|index| cells.get(index).map_or(0, |cell| lead(cell))),
             cells,
             doubts_quotes: dialect.separator == b'\t' && hints.quoting.is_none(),
         }
@@ -108,16 +115,16 @@ impl Form {
         if self.doubts_quotes && self.joins_rows(row) {
             return Err(Flaw::JoinedRows);
         }
-        let first = row.cell(0);
+        let first = row.lead(0);
         let cells = row.len();
         let width = self.names.len();
-        if first.is_empty() && row.is_empty_from(1) {
+        if first == 0 && row.is_empty() {
             Ok(Fit::Empty)
         } else if cells < width {
             Err(Flaw::Short { cells, width })
         } else if !row.is_empty_from(self.limit) {
             Err(Flaw::Long { cells, width, separator: self.dialect.separator.into() })
-        } else if self.initials & initial(&first) == 0 {
+        } else if self.initials & initial(first) == 0 {
             Ok(Fit::Data)
         } else {
             self.compare_with_header(row)
@@ -135,17 +142,14 @@ impl Form {
         let unmarked = self.dialect.rows(without_mark(row.bytes())).next();
         let mut found = unmarked.map(|row| cells(&row.row())).unwrap_or_default();
         found.truncate(width);
-        if found == header {
-            return Ok(Fit::Header);
-        }
-        // Single letters are likely to be data too.
-        if header.iter().all(|name| name.len() < 2) {
-            return Ok(Fit::Data);
-        }
         let mut header = header.to_vec();
         header.iter_mut().chain(&mut found).for_each(|cell| cell.make_ascii_lowercase());
         if found == header {
             return Ok(Fit::Header);
+        }
+        // Single letters in another order are likely to be data.
+        if header.iter().all(|name| name.len() < 2) {
+            return Ok(Fit::Data);
         }
         found.sort();
         header.sort();

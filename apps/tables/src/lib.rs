@@ -50,7 +50,7 @@ pub use self::{
     column::Decimal,
     dialect::{Dialect, Quoting},
     error::Error,
-    form::{FirstRow, Fit, Form, SAMPLE_BYTES},
+    form::{Doubt, FirstRow, Fit, Form, SAMPLE_BYTES},
     hints::Hints,
     layout::Layout,
     numbers::Evidence,

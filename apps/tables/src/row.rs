@@ -116,6 +116,12 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// Returns the [`lead`] of a cell, which is cheaper than the cell.
+    #[inline]
+    pub(crate) fn lead(&self, index: usize) -> u8 {
+        lead(self.raw(index))
+    }
+
     /// Returns a cell with its white space.
     pub(crate) fn untrimmed(&self, index: usize) -> Cow<'a, [u8]> {
         match self.raw(index) {
@@ -145,6 +151,12 @@ impl<'a> Row<'a> {
         let more = if start.len() < bytes.len() { "…" } else { "" };
         format!("row {:?}{more} {flaw}", String::from_utf8_lossy(start))
     }
+}
+
+/// Returns the first byte after white space and quotes, in any case, or 0.
+#[inline]
+pub(crate) fn lead(cell: &[u8]) -> u8 {
+    cell.iter().find(|byte| **byte > b'"').map_or(0, |byte| byte | 0x20)
 }
 
 fn unescape(quoted: &[u8]) -> Cow<'_, [u8]> {

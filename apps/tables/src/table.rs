@@ -13,18 +13,20 @@ use self::header::{Header, Line};
 use crate::{
     column::{Column, Decimal, Kind},
     error::Error,
+    form::Doubt,
     hints::Hints,
     row::{Flaw, OwnedRow},
     text::{Diagnostic, Text},
 };
 
-/// Common labels of a final totals row.
-const TOTALS: [&str; 8] =
-    ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "totale"];
+/// Common labels of a totals row.
+const TOTALS: [&str; 9] =
+    ["total", "totals", "grand total", "subtotal", "sum", "summe", "gesamt", "somme", "totale"];
 
-/// Whether a cell is a common label of a final totals row.
+/// Whether a cell is a common label of a totals row.
 #[inline]
 pub fn is_totals_label(cell: &[u8]) -> bool {
+    let cell = cell.strip_suffix(b":").unwrap_or(cell);
     TOTALS.iter().any(|label| cell.eq_ignore_ascii_case(label.as_bytes()))
 }
 
@@ -124,7 +126,8 @@ impl Table {
     fn observe(&self) -> Result<(Vec<Column>, Vec<Diagnostic>), Diagnostic> {
         let mut columns = Vec::new();
         let mut warnings = Vec::new();
-        let mut last = None;
+        let mut totals = None;
+        let mut renamed = None;
         columns.resize_with(self.header.form.names.len(), Column::default);
         if self.header.has_title {
             let why = "header found here; the lines above it are skipped";
@@ -146,7 +149,12 @@ impl Table {
             if key != key.trim() && self.header.unescape(key).is_none() {
                 padded.get_or_insert(at);
             }
-            last = Some((at, key.trim().to_owned()));
+            let doubt = self.header.form.doubt(&written.row());
+            if doubt == Some(Doubt::Header) {
+                renamed.get_or_insert(at);
+            } else if doubt == Some(Doubt::Totals) || is_totals_label(key.trim().as_bytes()) {
+                totals.get_or_insert_with(|| (at, key.trim().to_owned()));
+            }
             for (column, cell) in columns.iter_mut().zip(&row) {
                 column.observe(at, cell);
             }
@@ -154,7 +162,9 @@ impl Table {
         warnings.extend(repeated.map(|at| Diagnostic::new(at, "repeated headers are skipped")));
         warnings.extend(joined.map(|at| Diagnostic::new(at, Flaw::JoinedRows.to_string())));
         warnings.extend(padded.map(|at| Diagnostic::new(at, "whitespace around keys is trimmed")));
-        if let Some((at, key)) = last.filter(|(_, key)| is_totals_label(key.as_bytes())) {
+        let like_header = format!("this row is imported, but {}", Doubt::Header);
+        warnings.extend(renamed.map(|at| Diagnostic::new(at, like_header)));
+        if let Some((at, key)) = totals {
             let why = format!("{key:?} is imported as a key, but looks like a totals row");
             warnings.push(Diagnostic::new(at, why));
         }

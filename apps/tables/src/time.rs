@@ -18,9 +18,9 @@ mod period;
 #[cfg(test)]
 mod tests;
 
-use std::{ops::Range, time::Duration};
+use std::{cmp::Ordering, ops::Range, time::Duration};
 
-use jiff::{Timestamp, fmt::temporal::DateTimeParser, tz::TimeZone};
+use jiff::{Timestamp, civil::Date, fmt::temporal::DateTimeParser, tz::TimeZone};
 
 use self::format::{Format, Written};
 pub use self::{grid::Grid, period::Period};
@@ -118,6 +118,16 @@ impl Times {
                 "invalid time {text:.60}: it isn't in the years 1 to 8999; check --time-format"
             ))),
         }
+    }
+
+    /// Returns on which side of all other times a date such as `9999-12-31` or `0001-01-01` is,
+    /// which databases write for "always".
+    pub fn beyond(&self, text: &str) -> Option<Ordering> {
+        let year = match self.format.read(text.trim()) {
+            Ok(Written::Local(local)) => local.year(),
+            _ => text.trim().get(..10)?.parse::<Date>().ok()?.year(),
+        };
+        (!(2..9000).contains(&year)).then(|| year.cmp(&2))
     }
 
     /// Returns what `judge` says of a time.

@@ -15,7 +15,7 @@ const QUOTES: [(char, char); 6] =
     [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('„', '“'), ('‘', '’')];
 
 const FORM: &str = "expected a field, one of < <= = != >= >, and a value, such as 'celsius>30'";
-const ONE_VALUE: &str = "expected one value: repeat --where for \"and\", use --grep for \"or\" \
+const ONE_VALUE: &str = "expected one value: repeat --where for \"and\", use a --map for \"or\" \
                          and for patterns, or put a text in double quotes";
 const NUMBER: &str = "write a number like 1200.5, without a comma or a unit, a time like \
                       2026-07-01T12:00, or a text in double quotes";
@@ -75,15 +75,23 @@ fn bare(text: &str, is_ordering: bool) -> Result<String, &'static str> {
         || text.contains(['|', '*'])
         || text.replace(", ", "").contains(',')
         || text.starts_with('~')
+        || is_like_pattern(text)
         || text.ends_with(['"', ';']);
     match Operand::of(text, &Times::default()) {
-        Operand::Time(..) | Operand::Digits(_) => Ok(text.to_owned()),
+        Operand::Time(_) | Operand::Month(..) | Operand::Digits(_) => Ok(text.to_owned()),
         Operand::Null | Operand::Bool(_) if is_ordering => Err("compare this value by = or !="),
         _ if starts_like_number(text) && text.contains(',') => Err(NUMBER),
         _ if is_several => Err(ONE_VALUE),
         _ if is_ordering && (starts_like_number(text) || is_relative_time(text)) => Err(NUMBER),
         _ => Ok(text.to_owned()),
     }
+}
+
+/// Whether a text has a wildcard of SQL's `like`, and is no percentage or unit.
+fn is_like_pattern(text: &str) -> bool {
+    let rest = text.trim_matches('%');
+    let is_percentage = !text.starts_with('%') && Number::parse(rest.trim().as_bytes()).is_some();
+    rest != text && !rest.is_empty() && !is_percentage
 }
 
 fn is_relative_time(text: &str) -> bool {

@@ -1,8 +1,12 @@
 //! The map that selects columns of CSV, or fields of JSON Lines.
 
-use std::{borrow::Cow, collections::BTreeSet, io::Read};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+};
 
-use aether_tables::{Fit, Flaw, Row, is_totals_label, scan::without_mark};
+use aether_tables::{Fit, Flaw, Row, scan::without_mark};
 use memchr::memchr_iter;
 
 use super::{
@@ -44,6 +48,10 @@ impl Cells for Fields<'_> {
         json::text(&plain_number(self.0[index].unwrap_or("null"))).as_bytes().to_vec().into()
     }
 
+    fn is_literal(&self, index: usize) -> bool {
+        self.0[index].is_none_or(|json| !json.starts_with('"'))
+    }
+
     fn has(&self, index: usize) -> bool {
         self.0[index].is_some()
     }
@@ -63,7 +71,7 @@ pub(super) fn map(
     let query = &task.program.query;
     let first_line = piece.first_line(top).unwrap_or(1);
     let mut reader =
-        Reader { query, piece, selector, sink, report, first_line, lines, filtered: 0 };
+        Reader { query, piece, selector, sink, report, first_line, lines, filtered: 0, bad: 0 };
     match &piece.table {
         Some(table) => reader.csv(text, table, top)?,
         None => reader.json_lines(text)?,
@@ -82,6 +90,7 @@ struct Reader<'a, S> {
     first_line: u64,
     lines: &'a mut u64,
     filtered: u64,
+    bad: u64,
 }
 
 impl<S: Sink> Reader<'_, S> {
@@ -105,6 +114,7 @@ impl<S: Sink> Reader<'_, S> {
     fn set_aside(&mut self, Bad { why, can_skip }: Bad, text: &[u8]) -> Result<()> {
         let file = &self.piece.name;
         let line = self.line();
+        self.bad += 1;
         match self.query.bad_lines {
             _ if !can_skip => Err(TaskError::permanent(why)),
             BadLines::Fail => {
@@ -136,8 +146,7 @@ impl<S: Sink> Reader<'_, S> {
             return Err(TaskError::permanent("the split was made for other columns"));
         }
         self.report.findings.lack(&BTreeSet::new());
-        let is_last = self.piece.range.end == self.piece.file_size;
-        let mut ends_with_totals = false;
+        let mut doubts = BTreeMap::new();
         form.dialect.read(text, |row| -> Result<()> {
             match form.fit(row) {
                 Ok(Fit::Data) => {
@@ -145,10 +154,13 @@ impl<S: Sink> Reader<'_, S> {
                         let line = Some(self.line());
                         self.report.findings.note(file, line, &Flaw::JoinedRows.to_string());
                     }
-                    let filtered = self.filtered;
+                    let left_out = self.filtered + self.bad;
                     self.row(&TableCells(row, &table.columns), row.bytes())?;
-                    ends_with_totals =
-                        is_last && filtered == self.filtered && is_totals_label(&row.cell(0));
+                    if let Some(doubt) = form.doubt(row)
+                        && left_out == self.filtered + self.bad
+                    {
+                        doubts.entry(doubt).or_insert_with(|| self.line());
+                    }
                 }
                 Ok(Fit::Empty) => self.report.count("empty rows", 1),
                 Ok(Fit::Header) => self.report.count("repeated headers", 1),
@@ -160,8 +172,9 @@ impl<S: Sink> Reader<'_, S> {
             *self.lines += row.lines();
             Ok(())
         })?;
-        if ends_with_totals {
-            self.report.log(&format!("{file}: the last row is counted, but looks like totals\n"));
+        for (doubt, line) in doubts {
+            let note = format!("this row is counted, but {doubt}; --where can leave it out");
+            self.report.findings.note(file, Some(line), &note);
         }
         Ok(())
     }
@@ -181,11 +194,13 @@ impl<S: Sink> Reader<'_, S> {
                 } else if let Err(error) =
                     json::extract(line.trim_ascii(), &self.selector.names, &mut found)
                 {
-                    self.set_aside(invalid_json(line.trim_ascii(), self.line(), &error), line)?;
+                    self.set_aside(invalid_json(line.trim_ascii(), &error), line)?;
                 } else {
                     missing += found[..printed].iter().filter(|field| field.is_none()).count();
                     let absent = absent.get_or_insert_with(|| (0..wanted).collect());
                     absent.retain(|index| found[*index].is_none());
+                    let number = self.line();
+                    self.selector.check_object(line, &found, number)?;
                     self.row(&Fields(&found), line)?;
                 }
                 *self.lines += 1;
@@ -199,13 +214,11 @@ impl<S: Sink> Reader<'_, S> {
     }
 }
 
-fn invalid_json(line: &[u8], number: u64, error: &serde_json::Error) -> Bad {
-    if number == 1 && matches!(line, [b'['] | [b'[', b'{', ..]) {
-        return Bad::guess(
-            "the file is one JSON array: make lines of it, as by jq -c '.[]'".into(),
-        );
-    }
+fn invalid_json(line: &[u8], error: &serde_json::Error) -> Bad {
     let why = error.to_string().replace(" at line 1 ", " at ");
+    if json::is_duplicate(error) {
+        return Bad::row(format!("{why}: rename one"));
+    }
     Bad::row(format!(
         "invalid JSON {} ({why:.200}): expected one object in each line",
         excerpt(line)

@@ -1,6 +1,7 @@
 //! Finds the files that a user means by a list of files and folders.
 
 use std::{
+    collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -22,6 +23,14 @@ impl SourceFile {
     /// Names a file.
     pub fn new(name: impl Into<String>, path: impl Into<PathBuf>) -> Self {
         Self { name: name.into(), path: path.into() }
+    }
+
+    /// Returns the first two of these that are one file, by whatever paths.
+    pub fn find_repeated(files: &[Self]) -> Option<[&Self; 2]> {
+        let mut seen = BTreeMap::new();
+        files
+            .iter()
+            .find_map(|file| Some([seen.insert(file.path.canonicalize().ok()?, file)?, file]))
     }
 }
 

@@ -4,12 +4,15 @@ use std::{borrow::Cow, fmt};
 
 use serde::{
     Deserialize, Deserializer as _,
-    de::{IgnoredAny, MapAccess, Visitor},
+    de::{Error as _, IgnoredAny, MapAccess, Visitor},
 };
 use serde_json::{Deserializer, value::RawValue};
 
+const DUPLICATE: &str = "duplicate field";
+
 /// Finds the fields with these names in a JSON object, and puts each one's JSON at the same index
 /// of `found`. A name such as `a.b` also finds the field `b` of the object in the field `a`.
+/// Fails if one of the names has two values.
 pub(crate) fn extract<'a>(
     line: &'a [u8],
     names: &[impl AsRef<str>],
@@ -20,6 +23,17 @@ pub(crate) fn extract<'a>(
     let mut parser = Deserializer::from_str(line);
     parser.deserialize_map(Picker { names, found })?;
     parser.end()
+}
+
+/// Whether [`extract`] failed since a name has two values.
+pub(crate) fn is_duplicate(error: &serde_json::Error) -> bool {
+    error.to_string().starts_with(DUPLICATE)
+}
+
+/// Whether a text starts with an array of objects.
+pub(super) fn is_array(text: &[u8]) -> bool {
+    let inner = text.trim_ascii().strip_prefix(b"[").map(<[u8]>::trim_ascii);
+    matches!(inner, Some([b'{', ..] | [b']']))
 }
 
 /// Returns the text of a JSON string, and any other value as it is written.
@@ -58,13 +72,19 @@ impl<'a, N: AsRef<str>> Visitor<'a> for Picker<'a, '_, N> {
             let json = object.next_value::<&RawValue>()?.get();
             for (name, found) in self.names.iter().zip(&mut *self.found) {
                 let Some(rest) = name.as_ref().strip_prefix(&*field) else { continue };
-                if rest.is_empty() {
-                    *found = Some(json);
-                } else if let Some(inner) = rest.strip_prefix('.') {
-                    let mut nested = [None];
+                let twice = || A::Error::custom(format!("{DUPLICATE} {:?}", name.as_ref()));
+                let mut value = [rest.is_empty().then_some(json)];
+                if let Some(inner) = rest.strip_prefix('.') {
                     // A value that isn't an object has no fields.
-                    let _ = extract(json.as_bytes(), &[inner], &mut nested);
-                    *found = found.or(nested[0]);
+                    let outcome = extract(json.as_bytes(), &[inner], &mut value);
+                    if outcome.is_err_and(|error| is_duplicate(&error)) {
+                        return Err(twice());
+                    }
+                }
+                if let [Some(new)] = value
+                    && found.replace(new).is_some_and(|old| old != new)
+                {
+                    return Err(twice());
                 }
             }
         }

@@ -46,7 +46,10 @@ pub(super) struct Numbers<'a> {
 
 impl<'a> Numbers<'a> {
     pub(super) fn new(program: &Program, piece: &'a Piece) -> Self {
-        let mark = piece.table.as_ref().map_or(Some('.'), |table| table.decimal).map(decimal_mark);
+        let mark = match &piece.table {
+            Some(table) => table.decimal.map(decimal_mark),
+            None => program.decimal().or(Some(Mark::Point)),
+        };
         Self { piece, mark, is_given: program.decimal().is_some(), assumed: None, proof: None }
     }
 
@@ -66,10 +69,14 @@ impl<'a> Numbers<'a> {
         line: u64,
         plain: Result<Option<Decimal>, FoldError>,
     ) -> Result<Option<Decimal>, Bad> {
-        let Some(table) = &self.piece.table else { return plain.map_err(Bad::row) };
+        if self.piece.table.is_none() && !self.is_given {
+            return plain.map_err(Bad::row);
+        }
         let text = || String::from_utf8_lossy(&cell[..cell.len().min(60)]);
         let sighting = || Sighting::new(&self.piece.name, Some(line), &text());
-        if self.mark.is_none() {
+        if self.mark.is_none()
+            && let Some(table) = &self.piece.table
+        {
             match (Evidence::of(cell), plain) {
                 (Evidence::None, _) => {}
                 (Evidence::Proves(mark), _) => {

@@ -15,11 +15,12 @@ use super::{
 use crate::{
     condition::Test,
     findings::Findings,
-    fold::{Decimal, is_missing},
+    fold::{Decimal, is_missing, plain_number},
     program::{Map, Program, TaskError},
 };
 
 const NOT_UTF8: &str = "a key isn't UTF-8, and keeps its bytes: see --encoding";
+const AS_WRITTEN: &str = "keys stay as they are written, so numbers like 7.0 and 7 are two keys";
 
 /// A row's cells, by their index among the [wanted columns](Program::wanted_columns).
 pub(super) trait Cells {
@@ -28,6 +29,11 @@ pub(super) trait Cells {
     /// Returns the text by which values are told apart.
     fn identity(&self, index: usize) -> Cow<'_, [u8]> {
         self.text(index)
+    }
+
+    /// Whether a cell is JSON other than a string, to which no decimal mark applies.
+    fn is_literal(&self, _index: usize) -> bool {
+        false
     }
 
     fn has(&self, _index: usize) -> bool {
@@ -85,6 +91,9 @@ pub(super) struct Selector<'a> {
     values: Vec<Option<Decimal>>,
     /// The first line whose key isn't UTF-8.
     undecoded: Option<u64>,
+    /// The first line whose key has a JSON number with a plainer form.
+    respellable: Option<u64>,
+    has_folds: bool,
 }
 
 impl<'a> Selector<'a> {
@@ -98,6 +107,8 @@ impl<'a> Selector<'a> {
             key: node.into_bytes(),
             values: Vec::new(),
             undecoded: None,
+            respellable: None,
+            has_folds: task.program.folds().is_some(),
         })
     }
 
@@ -109,6 +120,27 @@ impl<'a> Selector<'a> {
     /// Returns the number of leading columns that make the key and the values.
     pub(super) fn printed(&self) -> usize {
         self.roles.texts.max(self.roles.values.end)
+    }
+
+    /// Checks a JSON object, whose wanted fields are `found`, before it is selected.
+    pub(super) fn check_object(
+        &mut self,
+        object: &[u8],
+        found: &[Option<&str>],
+        line: u64,
+    ) -> Result<()> {
+        let mut keys = found[..self.roles.texts].iter().flatten();
+        if self.has_folds
+            && self.respellable.is_none()
+            && keys.any(|json| plain_number(json) != *json)
+        {
+            self.respellable = Some(line);
+        }
+        for (index, test) in &self.roles.tests {
+            let Some(json) = found[*index] else { continue };
+            test.check_object(object, json).map_err(TaskError::permanent)?;
+        }
+        Ok(())
     }
 
     /// Builds a row's record. Returns `false` if a condition filters the row, even if it is bad
@@ -125,14 +157,22 @@ impl<'a> Selector<'a> {
         };
         self.values.clear();
         for index in self.roles.values.clone() {
-            match self.roles.needs.value(&row.text(index), |cell| self.numbers.read(cell, line)) {
+            let read = |cell: &[u8]| match row.is_literal(index) {
+                true => Decimal::parse(cell).map_err(Bad::row),
+                false => self.numbers.read(cell, line),
+            };
+            match self.roles.needs.value(&row.text(index), read) {
                 Ok(value) => self.values.push(value),
                 Err(bad) => defer(bad.in_column(self.names[index]))?,
             }
         }
         let mut is_wanted = true;
         for (index, test) in &self.roles.tests {
-            match holds(test, &row.text(*index), &mut self.numbers, line) {
+            let outcome = match row.is_literal(*index) {
+                true => test.holds(&row.text(*index)).map_err(Bad::row),
+                false => holds(test, &row.text(*index), &mut self.numbers, line),
+            };
+            match outcome {
                 Ok(holds) => is_wanted &= holds && row.has(*index),
                 Err(bad) => defer(bad.in_column(self.names[*index]))?,
             }
@@ -186,6 +226,9 @@ impl<'a> Selector<'a> {
 
     pub(super) fn finish(self, file: &str, findings: &mut Findings) {
         self.numbers.finish(findings);
+        if self.respellable.is_some() {
+            findings.note(file, self.respellable, AS_WRITTEN);
+        }
         if self.undecoded.is_some() {
             findings.note(file, self.undecoded, NOT_UTF8);
         }

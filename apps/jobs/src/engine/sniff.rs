@@ -8,7 +8,7 @@ use aether_tables::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    CancellationToken, Result,
+    CancellationToken, Result, json,
     piece::{Compression, FINGERPRINT_BYTES, MAX_HEADER_BYTES, Piece, Table, read_start},
     selector::numeric_columns,
 };
@@ -49,6 +49,12 @@ impl Sniffer<'_> {
         }
         if without_mark(&text).trim_ascii().is_empty() && (text.len() as u64) < MAX_HEADER_BYTES {
             return Ok(None);
+        }
+        let may_be_json =
+            matches!(self.program.map, Map::Columns(_)) && format != Some(Format::Csv);
+        if may_be_json && json::is_array(without_mark(&text)) {
+            let why = "the file is one JSON array: make lines of it, as by jq -c '.[]'";
+            return Err(TaskError::permanent(why));
         }
         piece.format = format.unwrap_or_else(|| self.format_by_content(&piece.name, &text));
         if piece.format == Format::Csv {
@@ -145,6 +151,10 @@ impl Sniffer<'_> {
         // A command may have its own idea of quotes.
         if has_columns || form.header.end as u64 >= MAX_HEADER_BYTES {
             form.check_header(text)?;
+        }
+        let times = self.program.query.times().map_err(TaskError::permanent)?;
+        for condition in &self.program.query.conditions {
+            condition.test(&times).check_header(&form.names).map_err(TaskError::permanent)?;
         }
         let mut guesses = form.guesses(&self.program.query.hints);
         let mut decimal = self.program.decimal();

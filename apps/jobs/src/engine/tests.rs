@@ -2,6 +2,7 @@
 
 #[cfg(unix)]
 mod commands;
+mod doubts;
 mod functions;
 mod guesses;
 mod input;

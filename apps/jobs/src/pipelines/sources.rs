@@ -9,6 +9,7 @@ use super::{
     chain,
     pipeline::{Pipeline, SUBJECT_FIELD},
     proto::leader,
+    rollup,
     window::Window,
 };
 use crate::error::{Error, require};
@@ -110,6 +111,13 @@ pub(super) async fn check(broker: &Broker, stream: &str, reader: &Pipeline) -> R
                 first.name
             )
         })?;
+    }
+    // A map may change the times.
+    if let Some(at) = leader(reader, &chain)
+        && reader.map.is_none()
+        && chain[..at].iter().all(|stage| stage.pipeline.map.is_none())
+    {
+        rollup::check(&chain[at].pipeline, reader)?;
     }
     let Some(writer) = chain.first().map(|stage| &stage.pipeline) else { return Ok(()) };
     if writer.window.is_none() || reader.map.is_some() {

@@ -115,9 +115,41 @@ impl Form {
         }
         // A wrong separator may find the columns too, or split only the rows with numbers.
         match found.into_iter().min_by_key(|form| (form.names.len() == 1, form.title_rows)) {
-            Some(form) => Ok(form.with_quoting(start)),
+            Some(form) => {
+                let separator = form.dialect.separator;
+                if let Some(own) = candidates.iter().find(|one| one.dialect.separator == separator)
+                {
+                    form.check_preamble(&own.forms(start, top, hints), wanted)?;
+                }
+                Ok(form.with_quoting(start))
+            }
             None => Err(not_found(start, &candidates[0].forms(start, top, hints), wanted)),
         }
+    }
+
+    /// Fails if this header may be a line of a preamble, like `Group by,shop`: a later one of the
+    /// first `rows` has the wanted names elsewhere, and follows a gap or precedes all numbers.
+    fn check_preamble(&self, rows: &[Self], wanted: &[&str]) -> Result<(), Error> {
+        let numbers =
+            (self.title_rows..rows.len()).find(|at| rows[*at].first_row() == FirstRow::Numbers);
+        for (at, row) in rows.iter().enumerate().skip(self.title_rows + 1) {
+            let columns: Option<Vec<_>> =
+                wanted.iter().map(|name| row.column(name).ok()?).collect();
+            let Some(columns) = columns.filter(|columns| !columns.is_empty()) else { continue };
+            let starts_table =
+                rows[at - 1].header.end < row.header.start || numbers == Some(at + 1);
+            let differs = (columns != self.columns || row.names.len() > self.names.len())
+                && row.names.iter().any(|name| matches!(self.column(name), Ok(None)));
+            if starts_table && differs && row.first_row() == FirstRow::Names {
+                let [line, other] = [self.header_line, row.header_line];
+                let message = format!(
+                    "this line or line {other} may be the header: pass `--header-line {line}` or \
+                     `--header-line {other}`"
+                );
+                return Err(Error::InvalidLine { line, message });
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the header ends where it should, and so has swallowed no rows.

@@ -115,6 +115,8 @@ fn what_is_taken_in_one_of_several_ways_is_said() {
         ("key,value\nada,36\nbob,n/a\n", "line 3: \"n/a\" is not a number, so 36"),
         ("key,value\nada,1.23457E+12\n", "line 2: 1.23457E+12 is imported as 1234570000000"),
         ("key,value\nada,36\nTotal,36\n", "line 3: \"Total\" is imported as a key"),
+        ("key,value\nTotal,36\nada,36\n", "line 2: \"Total\" is imported as a key"),
+        ("key,value\nada,x\nkey,text\n", "line 3: this row is imported, but looks like a second"),
         ("key,value\nada,$3.50\n", "line 2: \"$3.50\" has a unit"),
         ("key,value\nada,36\nkey,value\n", "line 3: repeated headers"),
         ("key,n,value\nada,\"Big,1\nbob,24\",2\n", "line 2: quotes join lines"),

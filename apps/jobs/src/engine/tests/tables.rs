@@ -45,7 +45,7 @@ fn malformed_and_ambiguous_rows_are_errors_that_name_the_line() {
     ] {
         assert!(sums(text).fails_with(expected).is_permanent);
     }
-    assert!(sums("k,v\na,1\nTotal,1\n").run().unwrap().stderr.contains("looks like totals"));
+    assert!(sums("k,v\na,1\nTotal,1\n").run().unwrap().notes[0].contains("looks like totals"));
 }
 
 #[test]

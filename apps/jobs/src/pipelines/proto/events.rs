@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     condition::Test,
-    engine::json::{extract, text},
+    engine::json::{extract, is_duplicate, text},
     error::Error,
     fold::{Decimal, Fold, is_missing, plain_number},
     pipelines::{
@@ -107,7 +107,11 @@ impl Rules {
     pub(super) fn prepare(&self, message: &mut SourceMessage) {
         let payload = &mut message.payload;
         if let Some(EventFormat::Csv(hints)) = &self.pipeline.format {
-            let read = || Table::read(payload, &self.columns(), hints).map(Box::new);
+            let read = || -> Result<_, String> {
+                let table = Table::read(payload, &self.columns(), hints)?;
+                self.tests.iter().try_for_each(|test| test.check_header(table.names()))?;
+                Ok(Box::new(table))
+            };
             message.table = (!payload.trim_ascii().is_empty()).then(read);
             return;
         }
@@ -196,6 +200,7 @@ impl Rules {
         if self.reads_json {
             extract(line.text, &self.fields, found).map_err(|error| {
                 let advice = match line.text.starts_with(b"{") {
+                    _ if is_duplicate(&error) => "; rename one",
                     true => "",
                     false => "; for other events, pass --format csv or --format access-log",
                 };
@@ -208,7 +213,7 @@ impl Rules {
         for at in 0..self.fields.len() {
             event.seen_fields |= u64::from(field(at).is_some()) << at;
         }
-        self.filter((0..self.tests.len()).map(field))?;
+        self.filter(line.text, (0..self.tests.len()).map(field))?;
         for (at, name) in self.fields.iter().enumerate().skip(self.tests.len()) {
             if at >= self.fields.len() - self.pipeline.values.len() {
                 event.values.push(self.cell(field(at).unwrap_or_default())?);
@@ -229,10 +234,15 @@ impl Rules {
     }
 
     /// A field that can't be compared matters only if no other condition rules the event out.
-    fn filter<'a>(&self, fields: impl Iterator<Item = Option<&'a str>>) -> Result<(), Refusal> {
+    fn filter<'a>(
+        &self,
+        object: &[u8],
+        fields: impl Iterator<Item = Option<&'a str>>,
+    ) -> Result<(), Refusal> {
         let mut outcome = Ok(());
         for (test, json) in self.tests.iter().zip(fields) {
-            match test.holds(text(json.ok_or(Refusal::Filtered)?).as_bytes()) {
+            let json = json.ok_or(Refusal::Filtered)?;
+            match test.check_object(object, json).and_then(|()| test.holds(text(json).as_bytes())) {
                 Ok(true) => {}
                 Ok(false) => return Err(Refusal::Filtered),
                 Err(why) => outcome = Err(Refusal::Unreadable(why)),

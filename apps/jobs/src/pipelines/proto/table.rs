@@ -4,7 +4,7 @@ use std::{io::Read as _, ops::Range};
 
 use aether_tables::{
     Decimal::{self as DecimalMark, Comma, Point},
-    Decoder, Evidence, FirstRow, Fit, Form, Hints, Row, SAMPLE_BYTES, needs_decoder,
+    Decoder, Doubt, Evidence, FirstRow, Fit, Form, Hints, Row, SAMPLE_BYTES, needs_decoder,
 };
 
 use super::keys::quoted;
@@ -29,6 +29,8 @@ pub(crate) struct Table {
     fixed_mark: Option<DecimalMark>,
     /// The marks that are given, or else that some number of this message needs.
     proven_marks: Vec<DecimalMark>,
+    /// Whether nobody has said where the header is.
+    guesses_header: bool,
 }
 
 /// Returns a message as UTF-8, if it is in another encoding that is recognized or given.
@@ -102,7 +104,12 @@ impl Table {
             rows.push(start..text.len() as u32);
         }
         let fixed_mark = hints.decimal.or((form.dialect.separator == b',').then_some(Point));
-        Ok(Self { form, text, rows, numeric, fixed_mark, proven_marks })
+        let guesses_header = hints.header_line.is_none() && hints.columns.is_empty();
+        Ok(Self { form, text, rows, numeric, fixed_mark, proven_marks, guesses_header })
+    }
+
+    pub(super) fn names(&self) -> &[String] {
+        &self.form.names
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = &[u8]> {
@@ -114,6 +121,9 @@ impl Table {
         let row = self.form.dialect.rows(text).next().ok_or("empty row")?;
         let row = row.row();
         self.form.fit(&row).map_err(|flaw| flaw.to_string())?;
+        if self.guesses_header && self.form.doubt(&row) == Some(Doubt::Header) {
+            return Err(format!("the row {}: if it is data, pass --header-line", Doubt::Header));
+        }
         let mut fields = Vec::new();
         for (index, name) in self.form.names.iter().enumerate().take(row.len()) {
             if !is_whole && !self.form.columns.contains(&index) {

@@ -201,3 +201,23 @@ fn a_pipeline_that_gets_nothing_from_its_events_has_a_warning() {
     run.step(&mut |_| copy(b""));
     assert_eq!(run.part.progress.warning(&silent), Some(Warning::FiltersAll));
 }
+
+#[test]
+fn an_event_with_two_meanings_is_rejected() {
+    for (condition, message, cause) in [
+        ("src!=dst", r#"{"src":"x","dst":"x"}"#, Some("two columns")),
+        ("src!=dst", "src,dst\nx,x", Some("two columns")),
+        ("level=error", r#"{"level":"error","error":"full"}"#, None),
+        ("v>0", r#"{"v":1,"v":2}"#, Some("duplicate field")),
+        ("k!=a", "k,v\nk,w", Some("second header")),
+    ] {
+        let pipeline = Pipeline {
+            conditions: vec![condition.parse().unwrap()],
+            format: (!message.starts_with('{')).then_some(EventFormat::Csv(Hints::NONE)),
+            ..Pipeline::new("test", "in.*")
+        };
+        let Stored { results, rejected, .. } = outcome(&pipeline, [message]).stored;
+        assert_eq!(results.is_empty(), cause.is_some(), "{message}");
+        assert!(cause.is_none_or(|cause| rejected[0].contains(cause)), "{rejected:?}");
+    }
+}

@@ -56,6 +56,12 @@ impl LocalFiles {
         for path in &args.input {
             local.add(link, path.clone()).await?;
         }
+        if let Some([one, other]) = SourceFile::find_repeated(&local.input) {
+            output::note(&format!(
+                "{} and {} are one file, which is read twice",
+                one.name, other.name
+            ));
+        }
         Ok(local)
     }
 
