@@ -247,8 +247,8 @@ fn history(run: Run) -> Outcome {
 fn the_expelled_read_nothing_new_and_members_agree() {
     Runner::new(env!("CARGO_PKG_NAME"), "the_expelled_read_nothing_new_and_members_agree")
         .seeds(12)
-        // A third branch evicts a removal that a key has among its grounds; a removal pins a fork.
-        .regressions(&[894, 2314])
+        // In 2314 a removal pins a fork. In the others a third branch evicts a removal.
+        .regressions(&[894, 2314, 5227, 8892])
         .sometimes(&["discarded", "forked", "kept from a former reader", "newcomer"])
         .run(history);
 }

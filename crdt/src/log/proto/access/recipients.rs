@@ -55,6 +55,12 @@ impl Access {
         self.standing_grants(member).filter_map(|(id, _)| self.ops.get(&id)?.grant(id))
     }
 
+    /// Returns the member that an entry removes, if it is an effective removal.
+    pub(crate) fn removed_in(&self, entry: &EntryId) -> Option<PublicKey> {
+        let op = self.ops.get(entry).filter(|op| op.counts)?;
+        op.member().filter(|_| matches!(op.change, AccessOp::Remove { .. }))
+    }
+
     /// Returns each node that was ever admitted for a person, with the grant.
     pub fn delegations(&self) -> impl Iterator<Item = (PublicKey, Grant)> {
         let ops = self.ops.iter().filter(|(_, op)| op.counts && op.person.is_some());

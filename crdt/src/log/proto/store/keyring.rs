@@ -153,12 +153,16 @@ impl<R: Rows> EntryStore<R> {
         self.evidence(&entry.feed).is_some_and(|evidence| evidence.excuses(entry.number))
     }
 
-    /// Whether this node passes a key on. It must have had each removal of the key's grounds.
+    /// Whether this node passes a key on. It must have had each removal of the key's grounds. If a
+    /// fork has evicted one since, only its author does, which has repeated the removal.
     pub(crate) fn may_share(&self, key: &ContentKey, access: &Access) -> Result<bool, R::Error> {
         if !self.is_used(key)? || self.rows.get(&row(WAITING, &key.id()))?.is_some() {
             return Ok(false);
         }
-        Ok(access.meets(&self.grounds(&key.grounds())?, |removal| self.may_be_evicted(removal)))
+        let is_repeated = |removal: &EntryId| {
+            self.own.contains(&removal.feed.author) && self.may_be_evicted(removal)
+        };
+        Ok(access.meets(&self.grounds(&key.grounds())?, is_repeated))
     }
 
     /// Returns the grounds of a key that has arrived.

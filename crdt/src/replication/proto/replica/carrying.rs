@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use aether_core::{Hash, Time};
+use aether_core::{Hash, PublicKey, Time};
 
 use super::Replica;
 use crate::log::proto::{
@@ -57,6 +57,8 @@ pub(super) struct Carrying {
     early_copied: BTreeSet<(FeedId, Collection)>,
     /// The time of the latest own entry, and the clock, when [removals](expelling) were repeated.
     repeated: Option<(Hybrid, Wall)>,
+    /// The members whose removal by this node a fork has just evicted, with their rights before.
+    evicted: BTreeMap<PublicKey, expelling::Rights>,
 }
 
 impl<B: Base> Replica<B> {
@@ -64,6 +66,7 @@ impl<B: Base> Replica<B> {
     pub(super) fn carry(&mut self, now: Time) -> Result<(), B::Error> {
         self.carry_early(now)?;
         self.repeat_removals(now)?;
+        self.repeat_evicted_removals(now)?;
         let revoked = self.store.take_revoked();
         self.keep_revoked(now, &revoked)?;
         // An author can evict its own open feeds at will, which mustn't cost a search each time.

@@ -168,6 +168,7 @@ impl<B: Base> Replica<B> {
         gone: &[EntryId],
     ) -> Result<(), B::Error> {
         let header = entry.header();
+        self.note_evicted_removals(gone);
         let mut members: BTreeSet<PublicKey> =
             gone.iter().flat_map(|id| self.access.remove(id)).collect();
         if let Some(operation) = header.access() {
