@@ -2,7 +2,7 @@
 //! changes in it, and follow everybody's changes.
 
 use aether_crdt::{
-    ChangeBatch, Document, DocumentError, LaneError, Space,
+    ChangeBatch, ChangeError, Document, DocumentError, LaneError, Space,
     document::Template,
     proto::document::{VoidReason, body::Refused},
 };
@@ -253,7 +253,7 @@ pub(super) async fn follow(
     if receipts {
         batches = batches.with_receipts();
     }
-    let first = batches.next().await.map_err(change_problem)?;
+    let first = batches.next().await.map_err(follow_problem)?;
     let later = stream::unfold(batches, |mut batches| async move {
         Some((batches.next().await.ok()?, batches))
     });
@@ -263,6 +263,17 @@ pub(super) async fn follow(
         document.dropped(if snapshot { since } else { Vec::new() }).await.map_err(read_problem)?;
     let about = about(&space, &document, hex(&dropped)).await.map(|event| ("about", event));
     Ok(api.events(permit, stream::iter(about).chain(events)))
+}
+
+/// A batch waits until other editors' changes are synced. If those are rolled back, as when the
+/// node's role changes, the reader has done nothing wrong and should ask again.
+fn follow_problem(error: ChangeError) -> Problem {
+    match error {
+        ChangeError::Write(_) | ChangeError::Refused(_) => {
+            Problem::busy("edits of the document were just rolled back: try again")
+        }
+        error => change_problem(error),
+    }
 }
 
 async fn about(space: &Space, document: &Document, dropped: Vec<String>) -> Option<Streamed> {
@@ -350,5 +361,17 @@ fn lane_problem(error: LaneError) -> Problem {
             Problem::new(StatusCode::CONFLICT, error.to_string())
         }
         error => invalid(error_chain(&error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_crdt::WriteFailed;
+
+    use super::*;
+
+    #[test]
+    fn a_reader_may_ask_again_after_another_editors_write_has_failed() {
+        assert_eq!(follow_problem(ChangeError::Write(WriteFailed::Outrun)).status, 503);
     }
 }
