@@ -39,17 +39,13 @@ impl Span {
 
     pub(super) fn holds(&self, test: &Test, cell: &str) -> Result<bool, String> {
         let Self { start, end, is_day, ref times } = *self;
-        let judge = |time: i64| {
-            let order = time.cmp(&time.clamp(start, end - 1));
-            // Noon is after its date in SQL, but not in everyday speech.
-            let is_open = is_day && order.is_eq() && time > start && test.condition.operator == ">";
-            (!is_open).then_some(test.accepts(Some(order)))
-        };
+        // Noon is after its date, as in SQL.
+        let last = if is_day && test.is_ordering() { start } else { end - 1 };
+        let judge = |time: i64| test.accepts(Some(time.cmp(&time.clamp(start, last))));
         // The format may be that of another field.
         let plain = |error| times.without_format().decide(cell, judge).or(Err(error));
         match times.decide(cell, judge).or_else(plain) {
-            Ok(Some(holds)) => Ok(holds),
-            Ok(None) => Err("it is on that day: write >= and the first day that you want".into()),
+            Ok(holds) => Ok(holds),
             Err(error) => match times.beyond(cell) {
                 None => Err(error.to_string()),
                 order => Ok(test.accepts(order)),

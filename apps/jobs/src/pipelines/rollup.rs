@@ -1,15 +1,23 @@
 //! Checking that each window of one pipeline falls into the right window of the next.
 
-use super::pipeline::Pipeline;
+use super::{pipeline::Pipeline, window::Window};
 use crate::error::{Error, require};
 
 /// 1 January 2026. Windows are compared in each week of this year, to meet any change of clocks.
 const SAMPLE_YEAR: i64 = 1_767_225_600_000;
 const WEEK: i64 = 7 * 24 * 3_600_000;
 
+const fn uses_calendar(pipeline: &Pipeline) -> bool {
+    pipeline.time_zone.is_some() || matches!(pipeline.window, Some(Window::Calendar(_)))
+}
+
 /// Checks a pipeline that reads the writer's windows by their `start` or `end`. Sessions and
 /// overlapping windows fit into no others, so they count at the edge that the reader chose.
 pub(super) fn check(writer: &Pipeline, reader: &Pipeline) -> Result<(), Error> {
+    // Scripts for earlier releases may combine plain lengths in any way.
+    if !uses_calendar(writer) && !uses_calendar(reader) {
+        return Ok(());
+    }
     let window = writer.window.filter(|window| window.every() == window.length());
     let (Some(window), Some(inner), Some(outer)) = (window, writer.grid()?, reader.grid()?) else {
         return Ok(());
@@ -36,7 +44,6 @@ pub(super) fn check(writer: &Pipeline, reader: &Pipeline) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pipelines::window::Window;
 
     #[test]
     fn windows_must_nest_and_be_read_by_their_start() {

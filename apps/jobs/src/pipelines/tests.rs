@@ -281,7 +281,6 @@ async fn a_rollup_closes_by_the_watermark_of_its_source() {
         let error = create(hours(time, "results.visits")).await.unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
     }
-    create(hours("end", "results.first")).await.unwrap_err();
     create(hours("start", "results.first")).await.unwrap();
     member.send("in.a", "{\"at\":1}\n{\"at\":3599}\n{\"at\":3601}").await;
     assert!(member.read(Output::Results, 1).await[0].ends_with(r#""count":2}"#));

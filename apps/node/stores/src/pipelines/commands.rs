@@ -86,6 +86,11 @@ fn notes(pipeline: &pipelines::Pipeline) -> Vec<String> {
              calendar, use --window {period}"
         ));
     }
+    if pipeline.time.as_deref() == Some("end") {
+        notes.push(
+            "a window's end lies in the next one; to sum up windows, use --time start".into(),
+        );
+    }
     if pipeline.idle < Duration::from_secs(1) {
         notes.push("any pause of a second closes windows; the opposite is --idle never".into());
     }
