@@ -53,6 +53,7 @@ pub struct PipelinePart {
     pub reason: Option<String>,
     /// What seems wrong although it runs, such as that it rejects every event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub warning: Option<String>,
     /// The member that holds its lease.
     pub node: Option<String>,
@@ -124,6 +125,7 @@ pub struct PipelineMessage {
     pub text: String,
     /// The exact bytes, if they aren't valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub base64: Option<String>,
 }
 

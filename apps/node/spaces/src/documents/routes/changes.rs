@@ -48,6 +48,7 @@ pub(super) struct LaneLease {
     lane: String,
     /// For a lasting lane: the proof that it is the caller's.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pass: Option<String>,
 }
 
@@ -75,9 +76,11 @@ pub(super) struct ChangesEvent {
     changes: Vec<String>,
     /// Receipts in base64, with which any writer can return these changes if the node loses them.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     receipts: Option<Vec<String>>,
     /// In place of changes: the next part of the saved document, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     snapshot: Option<String>,
     /// The node's version after these changes, or null if the next event continues them.
     version: Option<Vec<String>>,

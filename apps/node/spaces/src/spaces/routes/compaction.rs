@@ -33,6 +33,7 @@ pub(super) struct CompactQuery {
         (status = 403, description = "This node isn't an owner.", body = Problem),
         (status = 404, description = "Not found.", body = Problem),
         (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 422, description = "The recovery words are invalid.", body = Problem),
         (status = 503, description = "Overloaded or shutting down.", body = Problem),
         (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
