@@ -81,7 +81,8 @@ test("what can't be an app is refused with the reason", async (t) => {
   }
   const ticket = await publish(node, "a");
   await assert.rejects(app("open", ticket.slice(0, -8)), /copy the whole ticket/);
-  await assert.rejects(app("invite", "a", "bob"), /--app a=ADDRESS/);
+  // Without a listener or an edge, a link opens only on this machine.
+  assert.equal(new URL(await app("invite", "a", "bob")).hostname, "a.guest.localhost");
   await node.kill();
   writeFileSync(join(node.data, "apps.json"), "{");
   await assert.rejects(node.start(), /apps.json; restore it/);

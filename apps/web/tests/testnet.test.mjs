@@ -218,7 +218,7 @@ async function tickets(t, browser, { nodes }) {
   await picture(guest, "tickets");
   await submit(guest, "article:first-child .take", { who: "Ben" });
   await untilShown(guest, "you have a ticket already");
-  const friend = testAccount(2).address.toLowerCase();
+  const friend = `0x${"f1".repeat(20)}`;
   await click(guest, "article summary");
   await submit(guest, ".give", { to: friend });
   await untilShown(host, friend.slice(0, 8));

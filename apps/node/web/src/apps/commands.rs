@@ -93,6 +93,13 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
         }
         AppCommand::Invite { args: GuestArgs { of, guest }, read_only, valid } => {
             let invite = client.invite_to_app(&of.app, &guest, !read_only, valid).await?;
+            if invite.link.contains(".guest.localhost") {
+                output::note(&format!(
+                    "this link opens only on this machine; for others, start the node with \
+                     --app {}=ADDRESS or with --app-edge",
+                    of.app
+                ));
+            }
             return say(format, "link", &invite.link);
         }
         AppCommand::Uninvite(args) => client.revoke_app_invite(&args.of.app, &args.guest).await?,
