@@ -31,7 +31,7 @@ const PAGES = {
   explorer: "pages/explorer/ledger/main.tsx",
   invite: "pages/invite/main.ts",
   light: "pages/explorer/ledger/verifier.ts",
-  shared: "pages/shared/style.css",
+  shared: "pages/common/style.css",
   tickets: "pages/tickets/testnet.ts",
   wallet: "pages/wallet/main.tsx",
   worker: "pages/worker.ts",

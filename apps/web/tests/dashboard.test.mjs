@@ -131,7 +131,7 @@ async function testnetSchemas({ nodes }) {
   const document = JSON.parse(text, (key, value) => (key === "description" ? undefined : value));
   const served = Object.entries(document.components.schemas);
   assert.deepEqual(
-    JSON.parse(readFileSync(new URL("../pages/shared/testnet.json", import.meta.url))),
+    JSON.parse(readFileSync(new URL("../pages/common/testnet.json", import.meta.url))),
     Object.fromEntries(served.filter(([name]) => name.startsWith("Testnet"))),
   );
 }

@@ -2,9 +2,9 @@
 
 import type { ComponentChildren } from "preact";
 
-import { put, remove, route } from "../shared/api.js";
-import type { App } from "../shared/openapi.js";
-import { Card } from "../shared/panel.js";
+import { put, remove, route } from "../common/api.js";
+import type { App } from "../common/openapi.js";
+import { Card } from "../common/panel.js";
 import { type Access, consequence, fromKey, hasReadOnly, keyOf, words } from "./words.js";
 
 interface Props {

@@ -4,10 +4,10 @@
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { Empty } from "../shared/actions.js";
-import { Refused, get, messageOf } from "../shared/api.js";
-import { AskForToken, Brand } from "../shared/frame.js";
-import type { App, SpaceList, Status } from "../shared/openapi.js";
+import { Empty } from "../common/actions.js";
+import { Refused, get, messageOf } from "../common/api.js";
+import { AskForToken, Brand } from "../common/frame.js";
+import type { App, SpaceList, Status } from "../common/openapi.js";
 import { AppCard } from "./card.js";
 
 async function load() {

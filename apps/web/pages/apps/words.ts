@@ -1,6 +1,6 @@
 // Says in words what a grant allows.
 
-import type { App, AppRequest, AppResource } from "../shared/openapi.js";
+import type { App, AppRequest, AppResource } from "../common/openapi.js";
 
 export type Access = Pick<AppRequest, "kind" | "name" | "write">;
 

@@ -3,7 +3,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 
-import { type Maybe, clock } from "../shared/format.js";
+import { type Maybe, clock } from "../common/format.js";
 
 const HEIGHT = 130;
 /** A node that has just started shows at least this many seconds. */

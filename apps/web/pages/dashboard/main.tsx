@@ -9,10 +9,10 @@ import "./features/people/style.css";
 import { render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { clock } from "../shared/format.js";
-import { AskForToken, Brand, readHash } from "../shared/frame.js";
-import type { Overview } from "../shared/openapi.js";
-import { type Source, refresh, useSource } from "../shared/source.js";
+import { clock } from "../common/format.js";
+import { AskForToken, Brand, readHash } from "../common/frame.js";
+import type { Overview } from "../common/openapi.js";
+import { type Source, refresh, useSource } from "../common/source.js";
 import { Apps } from "./features/apps.js";
 import { Charts, OwnCharts } from "./features/charts.js";
 import { Groups } from "./features/groups.js";

@@ -3,9 +3,9 @@
 import { type ComponentChildren, Fragment } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { Refused, messageOf, route, sleep } from "../shared/api.js";
-import { AskForToken, Brand, readHash } from "../shared/frame.js";
-import { refresh } from "../shared/source.js";
+import { Refused, messageOf, route, sleep } from "../common/api.js";
+import { AskForToken, Brand, readHash } from "../common/frame.js";
+import { refresh } from "../common/source.js";
 import { Health } from "./health.js";
 import { Message } from "./parts.js";
 

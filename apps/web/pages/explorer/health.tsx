@@ -3,10 +3,10 @@
 import { type ComponentChildren, createContext } from "preact";
 import { useContext } from "preact/hooks";
 
-import { route } from "../shared/api.js";
-import { shortId, withNames } from "../shared/format.js";
-import type { Overview, OverviewNode, ReplicaHealth } from "../shared/openapi.js";
-import { useSource } from "../shared/source.js";
+import { route } from "../common/api.js";
+import { shortId, withNames } from "../common/format.js";
+import type { Overview, OverviewNode, ReplicaHealth } from "../common/openapi.js";
+import { useSource } from "../common/source.js";
 import { Named } from "./parts.js";
 
 /** The overview makes the node ask all others, so it is requested less often than the health. */

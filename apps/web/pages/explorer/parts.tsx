@@ -2,8 +2,8 @@
 
 import type { ComponentChildren } from "preact";
 
-import { shortHash } from "../shared/format.js";
-import { Facts } from "../shared/marks.js";
+import { shortHash } from "../common/format.js";
+import { Facts } from "../common/marks.js";
 
 const hueOf = (id: string) =>
   [...id].reduce((hue, letter) => (hue * 31 + letter.charCodeAt(0)) % 359, 0);

@@ -2,7 +2,7 @@
 // service worker serves this page, and the link that the browser has used opens the stored app.
 
 import { toHex } from "../../src/util.js";
-import type { Problem } from "../shared/openapi.js";
+import type { Problem } from "../common/openapi.js";
 
 /** How long the node may take if the stored app would do. */
 const PATIENCE_MS = 1500;

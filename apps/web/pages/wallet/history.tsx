@@ -1,12 +1,12 @@
 // What an account has paid and received, as the node lists it, below the payments still under way.
 
 import { sleep } from "../../src/util.js";
-import { get } from "../shared/api.js";
-import { coins, shortHash } from "../shared/format.js";
-import { useLoaded, usePages } from "../shared/loading.js";
-import type { LedgerChange, LedgerKind, LedgerStatement } from "../shared/openapi.js";
-import { Card } from "../shared/panel.js";
-import { When } from "../shared/time.js";
+import { get } from "../common/api.js";
+import { coins, shortHash } from "../common/format.js";
+import { useLoaded, usePages } from "../common/loading.js";
+import type { LedgerChange, LedgerKind, LedgerStatement } from "../common/openapi.js";
+import { Card } from "../common/panel.js";
+import { When } from "../common/time.js";
 import { Progress, type Purse } from "./send.js";
 
 const KINDS: Record<Exclude<LedgerKind, "payment">, string> = {

@@ -1,9 +1,9 @@
 // The wallet when it is opened directly: the accounts, and what can be done with one.
 
-import { messageOf } from "../shared/api.js";
-import { coins } from "../shared/format.js";
-import type { LedgerAccount } from "../shared/openapi.js";
-import { useSource } from "../shared/source.js";
+import { messageOf } from "../common/api.js";
+import { coins } from "../common/format.js";
+import type { LedgerAccount } from "../common/openapi.js";
+import { useSource } from "../common/source.js";
 import { download, moreAccounts } from "./accounts.js";
 import { History } from "./history.js";
 import type { Account, Wallet } from "./keys.js";

@@ -10,8 +10,8 @@ import { openState } from "../../src/ledger/state.js";
 import { browserStorage } from "../../src/storage.js";
 import { type Context, NodeError } from "../../src/types.js";
 import { toHex } from "../../src/util.js";
-import { Refused, ask, get, getBytes, messageOf } from "../shared/api.js";
-import type { LedgerList } from "../shared/openapi.js";
+import { Refused, ask, get, getBytes, messageOf } from "../common/api.js";
+import type { LedgerList } from "../common/openapi.js";
 
 const PATIENCE_MS = 12_000;
 

@@ -1,7 +1,7 @@
 // The wallet page. Opened by an app, it answers that app's requests: see src/ledger/popup.ts.
 // Opened directly, it lists the user's accounts.
 
-import { messageOf } from "../shared/api.js";
+import { messageOf } from "../common/api.js";
 import { showAccounts } from "./home.js";
 import { loadWallet } from "./keys.js";
 import { button, note, show, title } from "./parts.js";

@@ -3,8 +3,8 @@
 import { type ComponentChildren, type ComponentProps, render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { messageOf } from "../shared/api.js";
-import { Brand } from "../shared/frame.js";
+import { messageOf } from "../common/api.js";
+import { Brand } from "../common/frame.js";
 
 /** A form accepts nothing at first, so that a double click in the app can't approve it. */
 const ARMING_MS = 500;

@@ -2,7 +2,7 @@
 
 import { encode } from "uqr";
 
-import { Command } from "../shared/actions.js";
+import { Command } from "../common/actions.js";
 import type { Account } from "./keys.js";
 import { type Back, button, note, show, title } from "./parts.js";
 

@@ -3,10 +3,10 @@
 import { type Bytes, fromHex } from "../../src/ledger/bytes.js";
 import type { Transfer } from "../../src/ledger/calls.js";
 import type { Sent } from "../../src/ledger/payments.js";
-import { get, messageOf, route } from "../shared/api.js";
-import { count, shortHash } from "../shared/format.js";
-import { useLoaded } from "../shared/loading.js";
-import type { LedgerName } from "../shared/openapi.js";
+import { get, messageOf, route } from "../common/api.js";
+import { count, shortHash } from "../common/format.js";
+import { useLoaded } from "../common/loading.js";
+import type { LedgerName } from "../common/openapi.js";
 import type { Account, Wallet } from "./keys.js";
 import type { Ledger } from "./ledgers.js";
 import { type Back, Field, type Fields, Sheet, button, show, title } from "./parts.js";

@@ -1,7 +1,7 @@
 // An account in a list.
 
 import type { Genesis } from "../../src/ledger/light.js";
-import { useLoaded } from "../shared/loading.js";
+import { useLoaded } from "../common/loading.js";
 import type { Account } from "./keys.js";
 import { coinsOf } from "./ledgers.js";
 import { addressLine } from "./parts.js";

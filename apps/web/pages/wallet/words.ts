@@ -1,7 +1,7 @@
 // Says in words what a call does.
 
 import type { Call } from "../../src/ledger/calls.js";
-import { coins } from "../shared/format.js";
+import { coins } from "../common/format.js";
 
 export type Fact = [label: string, value: string | { address: string; gets?: string }];
 export type Words = [headline: string, ...facts: Fact[]];

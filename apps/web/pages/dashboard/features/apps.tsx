@@ -1,12 +1,12 @@
 // The web apps that this node serves.
 
-import { Empty } from "../../shared/actions.js";
-import { NONE, count } from "../../shared/format.js";
-import { Mark } from "../../shared/marks.js";
-import type { App, AppGrant, AppRequest } from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
-import { Table } from "../../shared/table.js";
+import { Empty } from "../../common/actions.js";
+import { NONE, count } from "../../common/format.js";
+import { Mark } from "../../common/marks.js";
+import type { App, AppGrant, AppRequest } from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
+import { Table } from "../../common/table.js";
 import { NodeLink } from "../mesh/context.js";
 
 const listOf = (list: (AppGrant | AppRequest)[], tone: "plain" | "warn") =>

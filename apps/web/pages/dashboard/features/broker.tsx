@@ -1,11 +1,11 @@
 // What the pages of queues and jobs share: both show this node's copy of the broker's state.
 
-import { Empty } from "../../shared/actions.js";
-import type { Maybe } from "../../shared/format.js";
-import { Mark } from "../../shared/marks.js";
-import type { ReplicaHealth } from "../../shared/openapi.js";
-import { Answer } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
+import { Empty } from "../../common/actions.js";
+import type { Maybe } from "../../common/format.js";
+import { Mark } from "../../common/marks.js";
+import type { ReplicaHealth } from "../../common/openapi.js";
+import { Answer } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
 import { Prose } from "../mesh/problems.js";
 
 /** Reads a list from the node's own copy, which answers also without a majority. */

@@ -1,10 +1,10 @@
 // Charts of the last hour, from a node's own memory.
 
-import { route } from "../../shared/api.js";
-import { type Maybe, NONE, bytes, compact, percent, seconds } from "../../shared/format.js";
-import type { MetricsHistory } from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
+import { route } from "../../common/api.js";
+import { type Maybe, NONE, bytes, compact, percent, seconds } from "../../common/format.js";
+import type { MetricsHistory } from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
 import { Chart } from "../chart.js";
 import { nameOf, useMesh } from "../mesh/context.js";
 import { MeshPanel, useGather, withText } from "../mesh/gather.js";

@@ -1,12 +1,12 @@
 // Groups, ledgers and chains: who leads, and how far each node has come.
 
-import { Empty } from "../../shared/actions.js";
-import { route } from "../../shared/api.js";
-import { NONE, count, grouped } from "../../shared/format.js";
-import { State } from "../../shared/marks.js";
-import type { Group, GroupList, GroupStatus, ReplicaHealth } from "../../shared/openapi.js";
-import { useSource } from "../../shared/source.js";
-import { Table } from "../../shared/table.js";
+import { Empty } from "../../common/actions.js";
+import { route } from "../../common/api.js";
+import { NONE, count, grouped } from "../../common/format.js";
+import { State } from "../../common/marks.js";
+import type { Group, GroupList, GroupStatus, ReplicaHealth } from "../../common/openapi.js";
+import { useSource } from "../../common/source.js";
+import { Table } from "../../common/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { MeshPanel, useGather, withText } from "../mesh/gather.js";
 import { Summary } from "./stores.js";

@@ -1,13 +1,13 @@
 // Jobs by phase, and pipelines by part.
 
-import { Command, Empty, useAction } from "../../shared/actions.js";
-import { post, route } from "../../shared/api.js";
-import { ago, bytes, clock, count, millis, quoted } from "../../shared/format.js";
-import { Bar, Facts, State, Title } from "../../shared/marks.js";
-import type { Job, Pipeline } from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
-import { Table } from "../../shared/table.js";
+import { Command, Empty, useAction } from "../../common/actions.js";
+import { post, route } from "../../common/api.js";
+import { ago, bytes, clock, count, millis, quoted } from "../../common/format.js";
+import { Bar, Facts, State, Title } from "../../common/marks.js";
+import type { Job, Pipeline } from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
+import { Table } from "../../common/table.js";
 import { NodeLink } from "../mesh/context.js";
 import { BrokerNotice, NoBroker, Stall, useBroker } from "./broker.js";
 

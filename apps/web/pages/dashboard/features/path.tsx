@@ -1,11 +1,11 @@
 // The path of one message: a tree made of what each node says about where it got the message.
 
-import { Empty } from "../../shared/actions.js";
-import { route } from "../../shared/api.js";
-import { NONE, millis, quoted } from "../../shared/format.js";
-import { Bar, Mark } from "../../shared/marks.js";
-import type { TopicArrival, TopicArrivals, TopicEventMessage } from "../../shared/openapi.js";
-import { Table } from "../../shared/table.js";
+import { Empty } from "../../common/actions.js";
+import { route } from "../../common/api.js";
+import { NONE, millis, quoted } from "../../common/format.js";
+import { Bar, Mark } from "../../common/marks.js";
+import type { TopicArrival, TopicArrivals, TopicEventMessage } from "../../common/openapi.js";
+import { Table } from "../../common/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { type From, MeshPanel, useGather } from "../mesh/gather.js";
 

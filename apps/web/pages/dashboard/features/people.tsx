@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 
-import type { Person } from "../../shared/openapi.js";
-import { useSource } from "../../shared/source.js";
+import type { Person } from "../../common/openapi.js";
+import { useSource } from "../../common/source.js";
 import { Kept } from "./people/kept.js";
 import { Join, Link } from "./people/linking.js";
 import { OwnPerson } from "./people/person.js";

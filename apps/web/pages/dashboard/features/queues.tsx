@@ -1,12 +1,12 @@
 // The broker: its queues, workers, streams and schedules.
 
-import { Empty } from "../../shared/actions.js";
-import { route } from "../../shared/api.js";
-import { NONE, ago, bytes, count, seconds } from "../../shared/format.js";
-import { State } from "../../shared/marks.js";
-import type { MessageStream, Queue, Schedule, Worker } from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { Table } from "../../shared/table.js";
+import { Empty } from "../../common/actions.js";
+import { route } from "../../common/api.js";
+import { NONE, ago, bytes, count, seconds } from "../../common/format.js";
+import { State } from "../../common/marks.js";
+import type { MessageStream, Queue, Schedule, Worker } from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { Table } from "../../common/table.js";
 import { BrokerNotice, NoBroker, Stall, useBroker } from "./broker.js";
 
 const QueueLink = ({ name }: { name: string }) => <a href={route`#/queues/${name}`}>{name}</a>;

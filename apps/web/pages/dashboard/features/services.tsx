@@ -2,13 +2,13 @@
 
 import { useState } from "preact/hooks";
 
-import { Empty } from "../../shared/actions.js";
-import { NONE, count, grouped, millis, sum } from "../../shared/format.js";
-import { Mark, State } from "../../shared/marks.js";
-import type { CalledService, Instance, ServiceList } from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
-import { Table } from "../../shared/table.js";
+import { Empty } from "../../common/actions.js";
+import { NONE, count, grouped, millis, sum } from "../../common/format.js";
+import { Mark, State } from "../../common/marks.js";
+import type { CalledService, Instance, ServiceList } from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
+import { Table } from "../../common/table.js";
 import { NodeLink, NodeList, nameOf, useMesh } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
 

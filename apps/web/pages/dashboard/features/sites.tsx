@@ -1,6 +1,6 @@
 // Sites: each edge's hit ratio, and which edges have applied each purge.
 
-import { Empty } from "../../shared/actions.js";
+import { Empty } from "../../common/actions.js";
 import {
   NONE,
   ago,
@@ -11,10 +11,10 @@ import {
   plural,
   shortId,
   sum,
-} from "../../shared/format.js";
-import { Bar, Mark, State, Tile } from "../../shared/marks.js";
-import type { SiteSummary } from "../../shared/openapi.js";
-import { Table } from "../../shared/table.js";
+} from "../../common/format.js";
+import { Bar, Mark, State, Tile } from "../../common/marks.js";
+import type { SiteSummary } from "../../common/openapi.js";
+import { Table } from "../../common/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
 

@@ -1,9 +1,9 @@
 // Spaces: whether their replicas agree, and if not, what each one lacks and why.
 
-import { Empty } from "../../shared/actions.js";
-import { route } from "../../shared/api.js";
-import { NONE, count, grouped, plural, shortId, sum } from "../../shared/format.js";
-import { Mark, Title } from "../../shared/marks.js";
+import { Empty } from "../../common/actions.js";
+import { route } from "../../common/api.js";
+import { NONE, count, grouped, plural, shortId, sum } from "../../common/format.js";
+import { Mark, Title } from "../../common/marks.js";
 import type {
   Space,
   SpaceList,
@@ -11,9 +11,9 @@ import type {
   SpaceStanding,
   SpaceSync,
   SpaceTip,
-} from "../../shared/openapi.js";
-import { useSource } from "../../shared/source.js";
-import { Table } from "../../shared/table.js";
+} from "../../common/openapi.js";
+import { useSource } from "../../common/source.js";
+import { Table } from "../../common/table.js";
 import { NodeList } from "../mesh/context.js";
 import { type From, MeshPanel, useGather, withText } from "../mesh/gather.js";
 import { Access, AccessOf } from "./spaces/access.js";

@@ -2,14 +2,14 @@
 
 import { useState } from "preact/hooks";
 
-import { Empty } from "../../shared/actions.js";
-import { route } from "../../shared/api.js";
-import { NONE, ago, count, seconds } from "../../shared/format.js";
-import { Mark, State } from "../../shared/marks.js";
-import type { KvLocks, Replica, ReplicaHealth } from "../../shared/openapi.js";
-import { Answer, Panel } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
-import { Table } from "../../shared/table.js";
+import { Empty } from "../../common/actions.js";
+import { route } from "../../common/api.js";
+import { NONE, ago, count, seconds } from "../../common/format.js";
+import { Mark, State } from "../../common/marks.js";
+import type { KvLocks, Replica, ReplicaHealth } from "../../common/openapi.js";
+import { Answer, Panel } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
+import { Table } from "../../common/table.js";
 import { NodeLink, useNameOrder } from "../mesh/context.js";
 import { Prose } from "../mesh/problems.js";
 

@@ -2,14 +2,14 @@
 
 import { useState } from "preact/hooks";
 
-import { useAction } from "../../shared/actions.js";
-import { post, route } from "../../shared/api.js";
-import { NONE, ago, count, plural } from "../../shared/format.js";
-import { Title } from "../../shared/marks.js";
-import type { Queue, Task, TaskBatchOutcome } from "../../shared/openapi.js";
-import { Answer, Panel } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
-import { PAGE_ROWS, Table } from "../../shared/table.js";
+import { useAction } from "../../common/actions.js";
+import { post, route } from "../../common/api.js";
+import { NONE, ago, count, plural } from "../../common/format.js";
+import { Title } from "../../common/marks.js";
+import type { Queue, Task, TaskBatchOutcome } from "../../common/openapi.js";
+import { Answer, Panel } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
+import { PAGE_ROWS, Table } from "../../common/table.js";
 import { BrokerNotice, useBroker } from "./broker.js";
 
 const STATES = ["ready", "leased", "delayed", "waiting", "dead", "completed"] as const;

@@ -2,18 +2,18 @@
 
 import { useEffect, useState } from "preact/hooks";
 
-import { Empty, Form, useAction } from "../../shared/actions.js";
-import { follow, post, route } from "../../shared/api.js";
-import { clock, count, grouped, plural, quoted, sum } from "../../shared/format.js";
-import { Title } from "../../shared/marks.js";
+import { Empty, Form, useAction } from "../../common/actions.js";
+import { follow, post, route } from "../../common/api.js";
+import { clock, count, grouped, plural, quoted, sum } from "../../common/format.js";
+import { Title } from "../../common/marks.js";
 import type {
   Published,
   TopicEvent,
   TopicEventMessage,
   TopicStatus,
-} from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { Table } from "../../shared/table.js";
+} from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { Table } from "../../common/table.js";
 import { NodeLink, NodeList } from "../mesh/context.js";
 import { MeshPanel, useGather, withText } from "../mesh/gather.js";
 import { type MessageId, Path } from "./path.js";

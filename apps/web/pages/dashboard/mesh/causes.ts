@@ -1,13 +1,13 @@
 // Sorts problems by their causes. One dead node is a problem for every store and ledger that it
 // belongs to, but there is only one thing to mend.
 
-import { grouped } from "../../shared/format.js";
+import { grouped } from "../../common/format.js";
 import type {
   Overview,
   OverviewProblem as Problem,
   TestnetNode,
   TestnetNodes,
-} from "../../shared/openapi.js";
+} from "../../common/openapi.js";
 
 /** A problem with those that follow from it. It is as severe and as old as any of them. */
 export interface Cause extends Problem {

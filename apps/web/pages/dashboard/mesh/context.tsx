@@ -3,10 +3,10 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 
-import { route } from "../../shared/api.js";
-import { type Maybe, byName, shortId } from "../../shared/format.js";
-import type { Overview } from "../../shared/openapi.js";
-import type { Source } from "../../shared/source.js";
+import { route } from "../../common/api.js";
+import { type Maybe, byName, shortId } from "../../common/format.js";
+import type { Overview } from "../../common/openapi.js";
+import type { Source } from "../../common/source.js";
 
 export const Mesh = createContext<Source<Overview>>({ path: "overview" });
 

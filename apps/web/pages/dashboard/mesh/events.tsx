@@ -1,7 +1,7 @@
-import { clock } from "../../shared/format.js";
-import { Mark, type Tone } from "../../shared/marks.js";
-import type { Overview } from "../../shared/openapi.js";
-import { Table } from "../../shared/table.js";
+import { clock } from "../../common/format.js";
+import { Mark, type Tone } from "../../common/marks.js";
+import type { Overview } from "../../common/openapi.js";
+import { Table } from "../../common/table.js";
 import { type Entry, logOf } from "./log.js";
 import { Prose } from "./problems.js";
 

@@ -1,12 +1,12 @@
 // Buttons that inflict faults on a testnet. Other nodes have no such routes, and show none.
 
-import { Form, useAction } from "../../shared/actions.js";
-import { post } from "../../shared/api.js";
-import { millis } from "../../shared/format.js";
-import { Mark } from "../../shared/marks.js";
-import type { TestnetFault, TestnetNodes } from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { useSource } from "../../shared/source.js";
+import { Form, useAction } from "../../common/actions.js";
+import { post } from "../../common/api.js";
+import { millis } from "../../common/format.js";
+import { Mark } from "../../common/marks.js";
+import type { TestnetFault, TestnetNodes } from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { useSource } from "../../common/source.js";
 
 const DELAY_MS = 200;
 

@@ -2,11 +2,11 @@
 
 import type { ComponentChildren } from "preact";
 
-import { route } from "../../shared/api.js";
-import { type Maybe, grouped } from "../../shared/format.js";
-import type { Gathered as AnyGathered } from "../../shared/openapi.js";
-import { Panel } from "../../shared/panel.js";
-import { type Source, useSource } from "../../shared/source.js";
+import { route } from "../../common/api.js";
+import { type Maybe, grouped } from "../../common/format.js";
+import type { Gathered as AnyGathered } from "../../common/openapi.js";
+import { Panel } from "../../common/panel.js";
+import { type Source, useSource } from "../../common/source.js";
 import { NodeList } from "./context.js";
 
 export type Gathered<T> = Omit<AnyGathered, "body"> & { body: Maybe<T> };

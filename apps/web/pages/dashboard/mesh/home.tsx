@@ -9,11 +9,11 @@ import {
   percent,
   plural,
   seconds,
-} from "../../shared/format.js";
-import { State, Tile } from "../../shared/marks.js";
-import type { Overview, OverviewNode } from "../../shared/openapi.js";
-import { Answer, Panel } from "../../shared/panel.js";
-import { Table } from "../../shared/table.js";
+} from "../../common/format.js";
+import { State, Tile } from "../../common/marks.js";
+import type { Overview, OverviewNode } from "../../common/openapi.js";
+import { Answer, Panel } from "../../common/panel.js";
+import { Table } from "../../common/table.js";
 import { causesOf } from "./causes.js";
 import { NodeLink, useMesh } from "./context.js";
 import { Events } from "./events.js";

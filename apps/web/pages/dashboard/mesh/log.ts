@@ -1,7 +1,7 @@
 // The events worth showing. A problem also ends when a worse one takes its place, or when the node
 // that reported it falls silent, and neither is good news.
 
-import type { Overview, OverviewEvent } from "../../shared/openapi.js";
+import type { Overview, OverviewEvent } from "../../common/openapi.js";
 
 export type Entry = Omit<OverviewEvent, "kind"> & { kind: OverviewEvent["kind"] | "ended" };
 

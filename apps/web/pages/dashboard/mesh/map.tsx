@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 
-import { route } from "../../shared/api.js";
-import type { Overview, OverviewLink, OverviewNode } from "../../shared/openapi.js";
+import { route } from "../../common/api.js";
+import type { Overview, OverviewLink, OverviewNode } from "../../common/openapi.js";
 
 const RADIUS = 150;
 /** With more nodes, names would collide at the top and the bottom, so they point outwards. */

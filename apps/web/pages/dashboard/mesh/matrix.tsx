@@ -1,7 +1,7 @@
 // Every link in both directions: a row shows whom its node hears.
 
-import { millis } from "../../shared/format.js";
-import type { Overview, OverviewLink, OverviewNode } from "../../shared/openapi.js";
+import { millis } from "../../common/format.js";
+import type { Overview, OverviewLink, OverviewNode } from "../../common/openapi.js";
 import { NodeLink } from "./context.js";
 import { FEW_NODES } from "./map.js";
 

@@ -1,11 +1,11 @@
 // One node: its problems, its numbers, its links and what has happened to it.
 
-import { route } from "../../shared/api.js";
-import { ago, bytes, percent, seconds } from "../../shared/format.js";
-import { Facts, Mark, Tile, Title, type Tone } from "../../shared/marks.js";
-import type { Overview, OverviewNode } from "../../shared/openapi.js";
-import { Answer, Panel } from "../../shared/panel.js";
-import { Table } from "../../shared/table.js";
+import { route } from "../../common/api.js";
+import { ago, bytes, percent, seconds } from "../../common/format.js";
+import { Facts, Mark, Tile, Title, type Tone } from "../../common/marks.js";
+import type { Overview, OverviewNode } from "../../common/openapi.js";
+import { Answer, Panel } from "../../common/panel.js";
+import { Table } from "../../common/table.js";
 import { type Cause, causesOf } from "./causes.js";
 import { NodeLink, nameOf, useMesh } from "./context.js";
 import { Events } from "./events.js";

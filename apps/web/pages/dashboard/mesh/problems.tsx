@@ -2,9 +2,9 @@
 
 import { useState } from "preact/hooks";
 
-import { Command } from "../../shared/actions.js";
-import { clock, count, withNames } from "../../shared/format.js";
-import type { OverviewProblem } from "../../shared/openapi.js";
+import { Command } from "../../common/actions.js";
+import { clock, count, withNames } from "../../common/format.js";
+import type { OverviewProblem } from "../../common/openapi.js";
 import type { Cause } from "./causes.js";
 import { NodeList, useMesh } from "./context.js";
 

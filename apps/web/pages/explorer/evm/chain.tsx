@@ -2,9 +2,9 @@
 
 import type { RpcBlock, RpcLog, RpcTransaction, RpcTransactionReceipt } from "viem";
 
-import { post, route } from "../../shared/api.js";
-import { exact } from "../../shared/format.js";
-import type { Chain as ChainInfo } from "../../shared/openapi.js";
+import { post, route } from "../../common/api.js";
+import { exact } from "../../common/format.js";
+import type { Chain as ChainInfo } from "../../common/openapi.js";
 import { Named } from "../parts.js";
 
 export type Block = RpcBlock<"latest", true>;

@@ -2,10 +2,10 @@
 
 import type { RpcTransactionReceipt } from "viem";
 
-import { messageOf } from "../../shared/api.js";
-import { count, exact } from "../../shared/format.js";
-import { Mark, State, Tile } from "../../shared/marks.js";
-import { When } from "../../shared/time.js";
+import { messageOf } from "../../common/api.js";
+import { count, exact } from "../../common/format.js";
+import { Mark, State, Tile } from "../../common/marks.js";
+import { When } from "../../common/time.js";
 import { FactCard, Message, mono } from "../parts.js";
 import { type Chain, ether, hex } from "./chain.js";
 import { TRANSFER, logs, transactions } from "./lists.js";

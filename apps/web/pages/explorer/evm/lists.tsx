@@ -2,9 +2,9 @@
 
 import type { RpcLog, RpcTransaction } from "viem";
 
-import { exact } from "../../shared/format.js";
-import { Card } from "../../shared/panel.js";
-import { type Column, Table } from "../../shared/table.js";
+import { exact } from "../../common/format.js";
+import { Card } from "../../common/panel.js";
+import { type Column, Table } from "../../common/table.js";
 import { byPosition } from "../parts.js";
 import { type Chain, ether } from "./chain.js";
 

@@ -3,11 +3,11 @@
 
 import { render } from "preact";
 
-import { get, route } from "../../shared/api.js";
-import { NONE, count, exact } from "../../shared/format.js";
-import { Tile } from "../../shared/marks.js";
-import type { Chain as ChainInfo } from "../../shared/openapi.js";
-import { Age } from "../../shared/time.js";
+import { get, route } from "../../common/api.js";
+import { NONE, count, exact } from "../../common/format.js";
+import { Tile } from "../../common/marks.js";
+import type { Chain as ChainInfo } from "../../common/openapi.js";
+import { Age } from "../../common/time.js";
 import { Explorer, PULSE_MS, type Visit, redirect, watchNode } from "../frame.js";
 import { Message } from "../parts.js";
 import { type Block, type Chain, decimal, hex, openChain } from "./chain.js";

@@ -2,19 +2,19 @@
 
 import { useState } from "preact/hooks";
 
-import { follow } from "../../shared/api.js";
-import { NONE, coins, count, exact } from "../../shared/format.js";
-import { useLoaded, useTask } from "../../shared/loading.js";
-import { Mark, Tile } from "../../shared/marks.js";
+import { follow } from "../../common/api.js";
+import { NONE, coins, count, exact } from "../../common/format.js";
+import { useLoaded, useTask } from "../../common/loading.js";
+import { Mark, Tile } from "../../common/marks.js";
 import type {
   LedgerAccount,
   LedgerBlocks,
   LedgerPayment,
   LedgerPayments,
-} from "../../shared/openapi.js";
-import { Card } from "../../shared/panel.js";
-import { Table } from "../../shared/table.js";
-import { When } from "../../shared/time.js";
+} from "../../common/openapi.js";
+import { Card } from "../../common/panel.js";
+import { Table } from "../../common/table.js";
+import { When } from "../../common/time.js";
 import type { Place } from "./place.js";
 import { Proof, type Proved } from "./proof.js";
 import { accountRow, readAccount, readAddress } from "./verifier.js";

@@ -1,11 +1,11 @@
 // Descriptions of the calls in transactions.
 
 import type { Call } from "../../../src/ledger/calls.js";
-import { coins, exact } from "../../shared/format.js";
-import { Mark } from "../../shared/marks.js";
-import type { LedgerBlock, LedgerCall, LedgerContent } from "../../shared/openapi.js";
-import type { Column } from "../../shared/table.js";
-import { When } from "../../shared/time.js";
+import { coins, exact } from "../../common/format.js";
+import { Mark } from "../../common/marks.js";
+import type { LedgerBlock, LedgerCall, LedgerContent } from "../../common/openapi.js";
+import type { Column } from "../../common/table.js";
+import { When } from "../../common/time.js";
 import { mono } from "../parts.js";
 import type { Place } from "./place.js";
 

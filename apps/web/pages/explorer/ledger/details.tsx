@@ -1,11 +1,11 @@
 // The pages of one block, transaction or token.
 
-import { route } from "../../shared/api.js";
-import { coins, count, exact } from "../../shared/format.js";
-import type { LedgerContent, LedgerToken, LedgerTransaction } from "../../shared/openapi.js";
-import { Card } from "../../shared/panel.js";
-import { Table } from "../../shared/table.js";
-import { Age, When } from "../../shared/time.js";
+import { route } from "../../common/api.js";
+import { coins, count, exact } from "../../common/format.js";
+import type { LedgerContent, LedgerToken, LedgerTransaction } from "../../common/openapi.js";
+import { Card } from "../../common/panel.js";
+import { Table } from "../../common/table.js";
+import { Age, When } from "../../common/time.js";
 import { NodeName } from "../health.js";
 import { FactCard, byPosition, mono } from "../parts.js";
 import { callColumns, callFacts } from "./calls.js";

@@ -1,17 +1,17 @@
 // The pages that list transactions, accounts, names, tokens and escrows.
 
-import { route } from "../../shared/api.js";
-import { coins, exact } from "../../shared/format.js";
-import { type Cursor, type LoadPage, usePages } from "../../shared/loading.js";
+import { route } from "../../common/api.js";
+import { coins, exact } from "../../common/format.js";
+import { type Cursor, type LoadPage, usePages } from "../../common/loading.js";
 import type {
   LedgerAccounts,
   LedgerBlocks,
   LedgerEscrow,
   LedgerName,
   LedgerToken,
-} from "../../shared/openapi.js";
-import { type Column, Table } from "../../shared/table.js";
-import { When } from "../../shared/time.js";
+} from "../../common/openapi.js";
+import { type Column, Table } from "../../common/table.js";
+import { When } from "../../common/time.js";
 import { Named, byPosition } from "../parts.js";
 import { type DatedCall, callColumns, callsOf } from "./calls.js";
 import type { Place } from "./place.js";

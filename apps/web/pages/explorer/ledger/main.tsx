@@ -5,17 +5,17 @@
 
 import { type ComponentChildren, render } from "preact";
 
-import { Empty } from "../../shared/actions.js";
-import { Refused, get, route } from "../../shared/api.js";
-import { count, shortHash } from "../../shared/format.js";
+import { Empty } from "../../common/actions.js";
+import { Refused, get, route } from "../../common/api.js";
+import { count, shortHash } from "../../common/format.js";
 import type {
   Ledger,
   LedgerBlock,
   LedgerBlocks,
   LedgerList,
   LedgerName,
-} from "../../shared/openapi.js";
-import { Table } from "../../shared/table.js";
+} from "../../common/openapi.js";
+import { Table } from "../../common/table.js";
 import { Explorer, type Visit, redirect, watchNode } from "../frame.js";
 import { Message, byPosition, mono } from "../parts.js";
 import { account } from "./account.js";

@@ -2,14 +2,14 @@
 
 import { useState } from "preact/hooks";
 
-import { follow } from "../../shared/api.js";
-import { NONE, coins, count, sum } from "../../shared/format.js";
-import { useTask } from "../../shared/loading.js";
-import { Bar, Mark, State, Tile } from "../../shared/marks.js";
-import type { LedgerBlock, LedgerBlocks, LedgerRules } from "../../shared/openapi.js";
-import { Card } from "../../shared/panel.js";
-import { Table } from "../../shared/table.js";
-import { Age } from "../../shared/time.js";
+import { follow } from "../../common/api.js";
+import { NONE, coins, count, sum } from "../../common/format.js";
+import { useTask } from "../../common/loading.js";
+import { Bar, Mark, State, Tile } from "../../common/marks.js";
+import type { LedgerBlock, LedgerBlocks, LedgerRules } from "../../common/openapi.js";
+import { Card } from "../../common/panel.js";
+import { Table } from "../../common/table.js";
+import { Age } from "../../common/time.js";
 import { NodeName, isHalted, isOutage, useHealth } from "../health.js";
 import { type DatedCall, callColumns, callsOf } from "./calls.js";
 import type { Place } from "./place.js";

@@ -1,8 +1,8 @@
 // The ledger that a page shows: requests about it, and links into it.
 
-import { get, getBytes, route } from "../../shared/api.js";
-import { count } from "../../shared/format.js";
-import type { Ledger, LedgerName } from "../../shared/openapi.js";
+import { get, getBytes, route } from "../../common/api.js";
+import { count } from "../../common/format.js";
+import type { Ledger, LedgerName } from "../../common/openapi.js";
 import type { Visit } from "../frame.js";
 import { Named, mono } from "../parts.js";
 

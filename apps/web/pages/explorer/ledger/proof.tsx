@@ -1,8 +1,8 @@
 // What the node claims, and whether its proof holds.
 
 import type { Bytes } from "../../../src/ledger/bytes.js";
-import { messageOf } from "../../shared/api.js";
-import { useLoaded } from "../../shared/loading.js";
+import { messageOf } from "../../common/api.js";
+import { useLoaded } from "../../common/loading.js";
 import type { Place } from "./place.js";
 import { Unproved, readGenesis, readProof, unhex } from "./verifier.js";
 

@@ -2,13 +2,13 @@
 
 import { useState } from "preact/hooks";
 
-import { remove, route } from "../../../shared/api.js";
-import { Confirm, RowButton } from "../../../shared/confirm.js";
-import { count } from "../../../shared/format.js";
-import type { Person } from "../../../shared/openapi.js";
-import { Panel } from "../../../shared/panel.js";
-import type { Source } from "../../../shared/source.js";
-import { Table } from "../../../shared/table.js";
+import { remove, route } from "../../../common/api.js";
+import { Confirm, RowButton } from "../../../common/confirm.js";
+import { count } from "../../../common/format.js";
+import type { Person } from "../../../common/openapi.js";
+import { Panel } from "../../../common/panel.js";
+import type { Source } from "../../../common/source.js";
+import { Table } from "../../../common/table.js";
 import { Named } from "../spaces/participants.js";
 
 const devicesOf = ({ nodes }: Person) =>

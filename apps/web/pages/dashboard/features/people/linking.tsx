@@ -2,12 +2,12 @@
 
 import { useState } from "preact/hooks";
 
-import { Form, useAction } from "../../../shared/actions.js";
-import { post } from "../../../shared/api.js";
-import { Field, Secret, WordsField } from "../../../shared/fields.js";
-import { clock } from "../../../shared/format.js";
-import type { LinkCode } from "../../../shared/openapi.js";
-import { Card } from "../../../shared/panel.js";
+import { Form, useAction } from "../../../common/actions.js";
+import { post } from "../../../common/api.js";
+import { Field, Secret, WordsField } from "../../../common/fields.js";
+import { clock } from "../../../common/format.js";
+import type { LinkCode } from "../../../common/openapi.js";
+import { Card } from "../../../common/panel.js";
 
 const KINDS =
   "A device reads and writes all of a person's private spaces. A keeper stores them, and can't read them.";

@@ -2,14 +2,14 @@
 
 import { useState } from "preact/hooks";
 
-import { Command, Empty } from "../../../shared/actions.js";
-import { route } from "../../../shared/api.js";
-import { RowButton } from "../../../shared/confirm.js";
-import { Facts, Mark, State } from "../../../shared/marks.js";
-import type { Person, PersonNode, PersonSpace, SpaceList } from "../../../shared/openapi.js";
-import { Panel } from "../../../shared/panel.js";
-import { type Source, useSource } from "../../../shared/source.js";
-import { Table } from "../../../shared/table.js";
+import { Command, Empty } from "../../../common/actions.js";
+import { route } from "../../../common/api.js";
+import { RowButton } from "../../../common/confirm.js";
+import { Facts, Mark, State } from "../../../common/marks.js";
+import type { Person, PersonNode, PersonSpace, SpaceList } from "../../../common/openapi.js";
+import { Panel } from "../../../common/panel.js";
+import { type Source, useSource } from "../../../common/source.js";
+import { Table } from "../../../common/table.js";
 import { Named } from "../spaces/participants.js";
 import { Removal } from "./removal.js";
 import type { Reported } from "./report.js";

@@ -2,9 +2,9 @@
 
 import { useState } from "preact/hooks";
 
-import { Refused, remove, route } from "../../../shared/api.js";
-import { Confirm } from "../../../shared/confirm.js";
-import type { PersonNode, SpaceReport } from "../../../shared/openapi.js";
+import { Refused, remove, route } from "../../../common/api.js";
+import { Confirm } from "../../../common/confirm.js";
+import type { PersonNode, SpaceReport } from "../../../common/openapi.js";
 import { Named } from "../spaces/participants.js";
 import type { Reported } from "./report.js";
 

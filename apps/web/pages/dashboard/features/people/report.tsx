@@ -2,11 +2,11 @@
 
 import { useEffect } from "preact/hooks";
 
-import { route } from "../../../shared/api.js";
-import { Mark } from "../../../shared/marks.js";
-import type { SpaceReport } from "../../../shared/openapi.js";
-import { Card } from "../../../shared/panel.js";
-import { Table } from "../../../shared/table.js";
+import { route } from "../../../common/api.js";
+import { Mark } from "../../../common/marks.js";
+import type { SpaceReport } from "../../../common/openapi.js";
+import { Card } from "../../../common/panel.js";
+import { Table } from "../../../common/table.js";
 import { Who } from "../spaces/participants.js";
 
 export interface Reported {

@@ -1,10 +1,10 @@
 // Creating a person, and recovering one by their words.
 
-import { Form, useAction } from "../../../shared/actions.js";
-import { post } from "../../../shared/api.js";
-import { Field, WordsField } from "../../../shared/fields.js";
-import type { PersonCreated, SpaceReport } from "../../../shared/openapi.js";
-import { Card } from "../../../shared/panel.js";
+import { Form, useAction } from "../../../common/actions.js";
+import { post } from "../../../common/api.js";
+import { Field, WordsField } from "../../../common/fields.js";
+import type { PersonCreated, SpaceReport } from "../../../common/openapi.js";
+import { Card } from "../../../common/panel.js";
 import type { Reported } from "./report.js";
 
 export function Create({ show }: { show: (words: string) => void }) {

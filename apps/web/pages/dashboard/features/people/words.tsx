@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 
-import { Form } from "../../../shared/actions.js";
-import { Card } from "../../../shared/panel.js";
+import { Form } from "../../../common/actions.js";
+import { Card } from "../../../common/panel.js";
 
 /** Outlives the component, so that a click on the menu doesn't lose the words. */
 let unconfirmed: string | undefined;

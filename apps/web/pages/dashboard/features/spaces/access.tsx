@@ -1,10 +1,10 @@
 // The mark that shows a space's access mode.
 
-import { route } from "../../../shared/api.js";
-import { NONE } from "../../../shared/format.js";
-import { Mark } from "../../../shared/marks.js";
-import type { SpacePeople } from "../../../shared/openapi.js";
-import { useSource } from "../../../shared/source.js";
+import { route } from "../../../common/api.js";
+import { NONE } from "../../../common/format.js";
+import { Mark } from "../../../common/marks.js";
+import type { SpacePeople } from "../../../common/openapi.js";
+import { useSource } from "../../../common/source.js";
 import { useMesh } from "../../mesh/context.js";
 import type { From } from "../../mesh/gather.js";
 

@@ -2,11 +2,11 @@
 
 import { useState } from "preact/hooks";
 
-import { Form, useAction } from "../../../shared/actions.js";
-import { post, route } from "../../../shared/api.js";
-import { Field } from "../../../shared/fields.js";
-import type { Space } from "../../../shared/openapi.js";
-import { Card } from "../../../shared/panel.js";
+import { Form, useAction } from "../../../common/actions.js";
+import { post, route } from "../../../common/api.js";
+import { Field } from "../../../common/fields.js";
+import type { Space } from "../../../common/openapi.js";
+import { Card } from "../../../common/panel.js";
 
 const MODES: Record<string, string> = {
   open: "Anyone with the ticket can read and write.",

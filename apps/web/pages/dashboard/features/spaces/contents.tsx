@@ -1,11 +1,11 @@
 // What this node has in a space.
 
-import { route } from "../../../shared/api.js";
-import { NONE } from "../../../shared/format.js";
-import { Facts } from "../../../shared/marks.js";
-import type { SpaceContents } from "../../../shared/openapi.js";
-import { Card, Panel } from "../../../shared/panel.js";
-import { useSource } from "../../../shared/source.js";
+import { route } from "../../../common/api.js";
+import { NONE } from "../../../common/format.js";
+import { Facts } from "../../../common/marks.js";
+import type { SpaceContents } from "../../../common/openapi.js";
+import { Card, Panel } from "../../../common/panel.js";
+import { useSource } from "../../../common/source.js";
 
 const TITLE = "Contents on this node";
 

@@ -2,15 +2,15 @@
 
 import { useState } from "preact/hooks";
 
-import { Form, useAction } from "../../../shared/actions.js";
-import { post, remove, route } from "../../../shared/api.js";
-import { RowButton } from "../../../shared/confirm.js";
-import { Secret } from "../../../shared/fields.js";
-import { ago } from "../../../shared/format.js";
-import type { SpaceInvite } from "../../../shared/openapi.js";
-import { Panel } from "../../../shared/panel.js";
-import { useSource } from "../../../shared/source.js";
-import { Table } from "../../../shared/table.js";
+import { Form, useAction } from "../../../common/actions.js";
+import { post, remove, route } from "../../../common/api.js";
+import { RowButton } from "../../../common/confirm.js";
+import { Secret } from "../../../common/fields.js";
+import { ago } from "../../../common/format.js";
+import type { SpaceInvite } from "../../../common/openapi.js";
+import { Panel } from "../../../common/panel.js";
+import { useSource } from "../../../common/source.js";
+import { Table } from "../../../common/table.js";
 
 const HOURS = { "1 hour": 1, "1 day": 24, "7 days": 168, "30 days": 720, "1 year": 8760 };
 

@@ -2,14 +2,14 @@
 
 import { useState } from "preact/hooks";
 
-import { remove, route } from "../../../shared/api.js";
-import { Confirm, RowButton } from "../../../shared/confirm.js";
-import { shortId } from "../../../shared/format.js";
-import { Mark } from "../../../shared/marks.js";
-import type { SpaceParticipant, SpacePeople } from "../../../shared/openapi.js";
-import { Panel } from "../../../shared/panel.js";
-import type { Source } from "../../../shared/source.js";
-import { Table } from "../../../shared/table.js";
+import { remove, route } from "../../../common/api.js";
+import { Confirm, RowButton } from "../../../common/confirm.js";
+import { shortId } from "../../../common/format.js";
+import { Mark } from "../../../common/marks.js";
+import type { SpaceParticipant, SpacePeople } from "../../../common/openapi.js";
+import { Panel } from "../../../common/panel.js";
+import type { Source } from "../../../common/source.js";
+import { Table } from "../../../common/table.js";
 import { NodeLink, useMesh } from "../../mesh/context.js";
 import { Named, Who, isAdmin, isPerson } from "./participants.js";
 

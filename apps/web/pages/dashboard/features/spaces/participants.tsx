@@ -3,9 +3,9 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 
-import { route } from "../../../shared/api.js";
-import { type Maybe, shortId } from "../../../shared/format.js";
-import type { SpaceParticipant } from "../../../shared/openapi.js";
+import { route } from "../../../common/api.js";
+import { type Maybe, shortId } from "../../../common/format.js";
+import type { SpaceParticipant } from "../../../common/openapi.js";
 import { NodeLink } from "../../mesh/context.js";
 
 export const Participants = createContext<SpaceParticipant[]>([]);
