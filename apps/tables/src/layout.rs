@@ -75,6 +75,12 @@ mod tests {
     }
 
     #[test]
+    fn a_title_like_a_column_is_skipped_though_the_start_ends_in_the_first_row() {
+        let layout = Layout::detect(b"Price\nnote,price\nthe start of a lon", &["price"]).unwrap();
+        assert_eq!((layout.title_rows, layout.columns), (1, vec![1]));
+    }
+
+    #[test]
     fn missing_and_duplicate_columns_are_named() {
         let error =
             |text: &str| Layout::detect(text.as_bytes(), &["a", "c"]).unwrap_err().to_string();

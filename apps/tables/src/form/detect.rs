@@ -106,7 +106,9 @@ impl Form {
             for form in candidate.forms(start, top, hints) {
                 let columns = wanted.iter().map(|name| form.column(name));
                 let Some(columns) = columns.collect::<Result<_, _>>()? else { continue };
-                let may_be_title = form.names.len() == 1 && candidate.usual_width > 1;
+                let next = candidate.rows.get(form.title_rows + 1).filter(|_| !wanted.is_empty());
+                let below = next.map_or(0, |next| next.row().width()).max(candidate.usual_width);
+                let may_be_title = form.names.len() == 1 && below > 1;
                 found.push(Self { columns, ..form });
                 if !may_be_title {
                     break;
