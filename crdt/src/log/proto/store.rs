@@ -444,6 +444,7 @@ impl<R: Rows> EntryStore<R> {
         let entry = self.entry(local, tip)?.expect("an entry with a stored header is in the store");
         let mut gone = None;
         if entry.header().access().is_some() {
+            self.note_lost_removal(&entry)?;
             gone = Some(entry.header().id());
             self.rows.delete(&layout::operation(local, tip))?;
         }

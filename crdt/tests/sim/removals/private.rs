@@ -248,7 +248,7 @@ fn the_expelled_read_nothing_new_and_members_agree() {
     Runner::new(env!("CARGO_PKG_NAME"), "the_expelled_read_nothing_new_and_members_agree")
         .seeds(12)
         // In 2314 a removal pins a fork. In the others a third branch evicts a removal.
-        .regressions(&[894, 2314, 5227, 8892])
+        .regressions(&[894, 1844, 2314, 5227, 8892])
         .sometimes(&["discarded", "forked", "kept from a former reader", "newcomer"])
         .run(history);
 }

@@ -7,11 +7,12 @@
 //! | 43, 7 | hash of grounds (32) | the grounds |
 //! | 43, 8 | key id (32) | a key (64) that waits for the removals in its grounds |
 //! | 43, 9 | key id (32) | nothing: the key has opened an entry |
+//! | 43, 10 | digest of a feed (32), member (32) | nothing: the feed has lost its removal |
 //!
 //! A key stays when the entry that brought it is revoked. One that waits only for removals which a
 //! fork may have evicted has both rows: it opens entries, but isn't passed on.
 
-use std::mem;
+use std::{collections::BTreeSet, mem};
 
 use aether_core::{Hash, PublicKey, SecretKey};
 
@@ -19,8 +20,8 @@ use super::EntryStore;
 use crate::log::proto::{
     access::Access,
     change,
-    entry::{ContentKey, Entry, Grounds, KeyRecord},
-    id::{EntryId, Position, SpaceId},
+    entry::{AccessOp, ContentKey, Entry, Grounds, KeyRecord},
+    id::{EntryId, FeedId, Position, SpaceId},
     rows::{Base, Rows, prefix_end, scan_prefix},
 };
 
@@ -29,12 +30,17 @@ const RECORDS: [u8; 2] = [43, 1];
 const GROUNDS: [u8; 2] = [43, 7];
 const WAITING: [u8; 2] = [43, 8];
 const USED: [u8; 2] = [43, 9];
+const LOST_REMOVALS: [u8; 2] = [43, 10];
 
 const UNCHECKED: u8 = 0;
 const TRUE: u8 = 1;
 
 fn row(prefix: [u8; 2], id: &Hash) -> Vec<u8> {
     [&prefix, id.as_ref()].concat()
+}
+
+fn lost_removal(feed: &FeedId, member: &PublicKey) -> Vec<u8> {
+    [&LOST_REMOVALS[..], feed.digest().as_bytes(), member.as_bytes()].concat()
 }
 
 fn read_key(value: &[u8]) -> ContentKey {
@@ -154,15 +160,42 @@ impl<R: Rows> EntryStore<R> {
     }
 
     /// Whether this node passes a key on. It must have had each removal of the key's grounds. If a
-    /// fork has evicted one since, only its author does, which has repeated the removal.
+    /// fork has evicted one since, its member must have been removed again. Its author sees to
+    /// that.
     pub(crate) fn may_share(&self, key: &ContentKey, access: &Access) -> Result<bool, R::Error> {
         if !self.is_used(key)? || self.rows.get(&row(WAITING, &key.id()))?.is_some() {
             return Ok(false);
         }
-        let is_repeated = |removal: &EntryId| {
-            self.own.contains(&removal.feed.author) && self.may_be_evicted(removal)
-        };
-        Ok(access.meets(&self.grounds(&key.grounds())?, is_repeated))
+        let grounds = self.grounds(&key.grounds())?;
+        let mut repeated = BTreeSet::new();
+        for (removal, _) in grounds.0.iter().filter(|(removal, _)| self.may_be_evicted(removal)) {
+            if self.own.contains(&removal.feed.author)
+                || !self.has_let_back(&removal.feed, access)?
+            {
+                repeated.insert(removal);
+            }
+        }
+        Ok(access.meets(&grounds, |removal| repeated.contains(removal)))
+    }
+
+    /// Whether a member gets keys whose removal a feed has lost.
+    fn has_let_back(&self, feed: &FeedId, access: &Access) -> Result<bool, R::Error> {
+        for member in access.audience().recipients {
+            if self.rows.get(&lost_removal(feed, &member))?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Notes the member that a dropped entry had removed.
+    pub(super) fn note_lost_removal(&mut self, entry: &Entry) -> Result<(), R::Error> {
+        match entry.header().access() {
+            Some(AccessOp::Remove { member, .. }) if self.private.identity.is_some() => {
+                self.rows.put(lost_removal(&entry.header().feed(), member), Vec::new())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the grounds of a key that has arrived.
