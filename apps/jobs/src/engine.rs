@@ -23,7 +23,7 @@
 //! | step | modules |
 //! |---|---|
 //! | finding and cutting input | `files`, `sniff`, `splitter`, `splits`, `piece` |
-//! | reading it | `lines`, `scan`, `columns`, `json`, `selector`, `numbers` |
+//! | reading it | `lines`, `scan`, `columns`, `selector`, `numbers` |
 //! | running maps and reduces | `map`, `reduce`, `tallies`, `top`, `command`, `repeat`, `functions` |
 //! | from a map to a reduce | `sink`, `word_cache`, `fold_table`, `folding`, `sort`, `runs`, `partitions`, `tournament`, `merging`, `scratch` |
 //! | reading the result | `result` |
@@ -37,7 +37,6 @@ mod folding;
 mod functions;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
-pub(crate) mod json;
 mod lines;
 mod local;
 mod map;

@@ -39,6 +39,7 @@
 //! | `error` | errors of jobs and pipelines |
 //! | `ids` | the ids of jobs, nodes, keys and blobs, and their encoding |
 //! | `fold` | exact counts, sums, extremes, means and percentiles |
+//! | `json` | picking fields out of JSON objects |
 //! | `condition` | comparing a field with a value |
 //! | `program` | what a job computes: its map and its reduce |
 //! | `findings` | what the maps assumed about their input, and whether it holds for all of it |
@@ -76,6 +77,7 @@ mod history;
 mod ids;
 mod job;
 mod journal;
+mod json;
 mod leases;
 mod member;
 mod metrics;

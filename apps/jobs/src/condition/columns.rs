@@ -3,7 +3,7 @@
 use memchr::memmem;
 
 use super::{Operand, Test};
-use crate::engine::json::{extract, text};
+use crate::json::{extract, text};
 
 impl Test {
     /// Returns the value, if it could be the name of another column.

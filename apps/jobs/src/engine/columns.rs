@@ -10,7 +10,7 @@ use aether_tables::{Fit, Flaw, Row, scan::without_mark};
 use memchr::memchr_iter;
 
 use super::{
-    Report, Result, Task, excerpt, json,
+    Report, Result, Task, excerpt,
     lines::{LineReader, push_escaped},
     numbers::Bad,
     piece::{Piece, Table},
@@ -20,6 +20,7 @@ use super::{
 use crate::{
     findings::Sighting,
     fold::plain_number,
+    json,
     program::{BadLines, Query, TaskError},
 };
 

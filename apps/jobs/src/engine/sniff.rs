@@ -8,11 +8,14 @@ use aether_tables::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    CancellationToken, Result, json,
+    CancellationToken, Result,
     piece::{Compression, FINGERPRINT_BYTES, MAX_HEADER_BYTES, Piece, Table, read_start},
     selector::numeric_columns,
 };
-use crate::program::{Format, Map, Program, TaskError};
+use crate::{
+    json,
+    program::{Format, Map, Program, TaskError},
+};
 
 /// How much of a command's text is looked at, to see whether it is a table.
 const GLANCE_BYTES: u64 = 32 << 10;

@@ -17,9 +17,9 @@ use super::{
 };
 use crate::{
     condition::Test,
-    engine::json::{extract, is_duplicate, text},
     error::Error,
     fold::{Decimal, Fold, is_missing, plain_number},
+    json::{extract, is_duplicate, text},
     pipelines::{
         format::EventFormat,
         pipeline::{Pipeline, SUBJECT_FIELD},

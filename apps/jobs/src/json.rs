@@ -31,7 +31,7 @@ pub(crate) fn is_duplicate(error: &serde_json::Error) -> bool {
 }
 
 /// Whether a text starts with an array of objects.
-pub(super) fn is_array(text: &[u8]) -> bool {
+pub(crate) fn is_array(text: &[u8]) -> bool {
     let inner = text.trim_ascii().strip_prefix(b"[").map(<[u8]>::trim_ascii);
     matches!(inner, Some([b'{', ..] | [b']']))
 }
