@@ -217,22 +217,29 @@ fn migrate(engine: &Path) -> fjall::Result<()> {
     Ok(all.finish()?)
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_lack_of_resources_is_not_damage() {
-        use rustix::io::Errno;
+        #[cfg(unix)]
+        let (lacks, damages) = {
+            use rustix::io::Errno;
+            let lacks = [Errno::MFILE, Errno::NFILE, Errno::NOSPC, Errno::NOMEM];
+            (lacks.map(Errno::raw_os_error), [Errno::NOENT, Errno::IO].map(Errno::raw_os_error))
+        };
+        // Too many open files, a full disk and no memory; a missing file and a failing device.
+        #[cfg(windows)]
+        let (lacks, damages) = ([4, 112, 8], [2, 1117]);
         let path = tempfile::tempdir().unwrap();
         let (folder, _) = Folder::open(path.path(), None, None).unwrap();
-        let is_damage = |errno: Errno| {
-            let fail = || Err::<(), _>(lsm_tree::Error::Io(errno.into()).into());
+        let is_damage = |code| {
+            let error = || io::Error::from_raw_os_error(code);
+            let fail = || Err::<(), _>(lsm_tree::Error::Io(error()).into());
             matches!(attempt(&folder, fail), Err(OpenError::Engine { .. }))
         };
-        assert!(
-            ![Errno::MFILE, Errno::NFILE, Errno::NOSPC, Errno::NOMEM].into_iter().any(is_damage)
-        );
-        assert!([Errno::NOENT, Errno::IO].into_iter().all(is_damage));
+        assert!(!lacks.into_iter().any(is_damage));
+        assert!(damages.into_iter().all(is_damage));
     }
 }

@@ -64,12 +64,15 @@ mod tests {
 
     use super::*;
 
-    #[cfg(unix)]
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: file modes")]
     fn a_temporary_store_is_its_owners_alone() {
-        use std::os::unix::fs::MetadataExt as _;
-        let store = crate::Store::temporary(crate::Options::default()).unwrap();
-        assert_eq!(fs::metadata(store.path()).unwrap().mode() & 0o777, 0o700);
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::MetadataExt as _;
+            let store = crate::Store::temporary(crate::Options::default()).unwrap();
+            assert_eq!(fs::metadata(store.path()).unwrap().mode() & 0o777, 0o700);
+        }
     }
 
     #[test]

@@ -182,27 +182,31 @@ mod tests {
         assert_eq!(io::read_to_string(new.as_file()).unwrap(), "new");
     }
 
-    #[cfg(unix)]
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: file modes")]
     fn permissions_are_private_kept_or_the_default() {
-        use std::os::unix::fs::PermissionsExt as _;
-        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-        let (folder, path) = target();
-        let plain = folder.path().join("plain");
-        fs::write(&plain, "").unwrap();
-        AtomicFile::keeping_permissions(&path).unwrap().commit().unwrap();
-        assert_eq!(mode(&path), mode(&plain));
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o460)).unwrap();
-        AtomicFile::keeping_permissions(&path).unwrap().commit().unwrap();
-        assert_eq!(mode(&path), 0o460);
-        unfinished(&path).commit().unwrap();
-        assert_eq!(mode(&path), 0o600);
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::PermissionsExt as _;
+            let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+            let (folder, path) = target();
+            let plain = folder.path().join("plain");
+            fs::write(&plain, "").unwrap();
+            AtomicFile::keeping_permissions(&path).unwrap().commit().unwrap();
+            assert_eq!(mode(&path), mode(&plain));
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o460)).unwrap();
+            AtomicFile::keeping_permissions(&path).unwrap().commit().unwrap();
+            assert_eq!(mode(&path), 0o460);
+            unfinished(&path).commit().unwrap();
+            assert_eq!(mode(&path), 0o600);
+        }
     }
 
-    #[cfg(unix)]
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: symbolic links")]
     fn a_symbolic_link_is_never_followed() {
         let (folder, path) = target();
+        #[cfg(unix)]
         std::os::unix::fs::symlink("elsewhere", &path).unwrap();
         assert!(unfinished(&path).commit_new().is_err());
         unfinished(&path).commit().unwrap();

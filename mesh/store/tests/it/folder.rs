@@ -1,10 +1,13 @@
 //! Ownership and locking of the data folder.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+#[cfg(unix)]
+use std::os::unix::fs::PermissionsExt as _;
+use std::{fs, path::Path, time::Duration};
 
 use aether_store::{
     Batch, DamagedStore, Durability, Faults, KeyspaceError, LogError, OpenError, Options, Store,
 };
+#[cfg(unix)]
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::chain;
@@ -33,6 +36,7 @@ fn a_missing_folder_is_made_for_its_owner_only() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("a/b");
     let store = Store::open(&data, Options::default()).unwrap();
+    #[cfg(unix)]
     for part in ["", "engine", "logs"] {
         let mode = fs::metadata(data.join(part)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o700, "{part:?}");
@@ -171,17 +175,21 @@ fn a_folder_that_cannot_be_made_is_named() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: file modes")]
 fn a_missing_permission_is_named_with_what_to_do() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o500)).unwrap();
-    let data = folder.path().join("data");
-    if rustix::process::geteuid().is_root() {
-        // Permissions don't apply to root.
-        Store::open(&data, Options::default()).unwrap();
-    } else {
-        let error = refused(&data).to_string();
-        assert!(error.contains(&data.display().to_string()), "{error}");
-        assert!(error.contains("give this user read and write permission"), "{error}");
+    #[cfg(unix)]
+    {
+        let folder = tempfile::tempdir().unwrap();
+        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o500)).unwrap();
+        let data = folder.path().join("data");
+        if rustix::process::geteuid().is_root() {
+            // Permissions don't apply to root.
+            Store::open(&data, Options::default()).unwrap();
+        } else {
+            let error = refused(&data).to_string();
+            assert!(error.contains(&data.display().to_string()), "{error}");
+            assert!(error.contains("give this user read and write permission"), "{error}");
+        }
     }
 }
 
@@ -215,6 +223,7 @@ fn names_that_could_be_paths_are_refused() {
 
 /// Systems delete unused temporary files, but skip locked folders.
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: locks on folders")]
 fn the_folder_of_an_open_store_is_locked_against_cleaning() {
     let store = Store::temporary(Options::default()).unwrap();
     let folder = fs::File::open(store.path()).unwrap();
@@ -233,6 +242,7 @@ fn a_disk_of_its_own_counts_as_empty() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: deletes and moves folders that are in use")]
 fn a_store_whose_files_are_deleted_fails() {
     for part in ["logs", "logs/votes.log", "engine", "engine/0.jnl", ""] {
         let folder = tempfile::tempdir().unwrap();
@@ -244,6 +254,7 @@ fn a_store_whose_files_are_deleted_fails() {
             // A backup takes the folder's place.
             let backup = folder.path().join("backup");
             drop(Store::open(&backup, Options::default()).unwrap());
+            #[cfg(unix)]
             renameat_with(CWD, &data, CWD, &backup, RenameFlags::EXCHANGE).unwrap();
         } else {
             let path = data.join(part);

@@ -20,6 +20,7 @@ fn read() -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: counts reads in /proc")]
 fn a_lookup_reads_little_however_many_rows_there_are() {
     let options = Options { cache: 64 << 10, write_buffer: 256 << 10, ..Options::default() };
     let store = Store::temporary(options).unwrap();

@@ -9,11 +9,9 @@ mod erasure;
 mod faults;
 mod folder;
 mod logs;
-mod released;
-// Only Linux counts reads per thread.
-#[cfg(target_os = "linux")]
 mod lookups;
 mod recovery;
+mod released;
 mod spare;
 mod synced;
 mod throttle;

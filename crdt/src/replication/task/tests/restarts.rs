@@ -131,8 +131,8 @@ async fn a_new_marker_does_not_vouch_for_the_old_tips_of_another_space() {
     assert_ne!(side.write_entry().await.feed, first.feed);
 }
 
-#[cfg(unix)]
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: earlier releases kept no feed on Windows")]
 async fn the_feed_of_an_earlier_release_is_taken_over_and_not_handed_back() {
     let home = tempfile::tempdir().unwrap();
     let mut side = open(home.path(), 1, None);
