@@ -130,7 +130,7 @@ fn is_found(damaged: &Path, rows: &Rows, about: &str) -> bool {
 fn flip_bits(whole: &Path, file: &Path, rows: &Rows) -> usize {
     let trial = tempfile::tempdir().unwrap();
     let mut tables = 0;
-    let name = file.strip_prefix(whole).unwrap().to_str().unwrap();
+    let name = file.strip_prefix(whole).unwrap().to_str().unwrap().replace('\\', "/");
     let bytes = fs::read(file).unwrap();
     let len = bytes.len();
     for at in (0..len).step_by((len / 9).max(1)) {
@@ -139,7 +139,7 @@ fn flip_bits(whole: &Path, file: &Path, rows: &Rows) -> usize {
         copy(whole, &damaged);
         let mut bytes = bytes.clone();
         bytes[at] ^= 0x10;
-        fs::write(damaged.join(name), bytes).unwrap();
+        fs::write(damaged.join(&name), bytes).unwrap();
         assert!(is_found(&damaged, rows, &about), "{about}");
         let saved = salvage(&damaged, rows, &about);
         // Corruption in a table's first bytes prevents the table and the engine from opening.
