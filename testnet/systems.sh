@@ -1,11 +1,15 @@
 #!/usr/bin/env bash
-# Checks on Linux that the libraries and `aether` compile for other systems, without a warning:
+# Checks on Linux that the workspace compiles for other systems, without a warning:
 #
-#   testnet/systems.sh [TARGET ...]     macOS on Apple silicon and Windows, unless named
+#   testnet/systems.sh [TARGET ...]     all three, unless named
+#
+#   x86_64-pc-windows-msvc, aarch64-apple-darwin    every package, with its tests
+#   wasm32-unknown-unknown                          the light client and the pure protocols
 #
 # Rust goes through Clippy, the C of dependencies through Zig; nothing is linked or run. It needs
 # micromamba and python3, by which it installs its toolchains in target/systems. Its Rust is the
-# oldest that builds the EVM chain. AETHER_CRATES names other packages than the program.
+# oldest that builds the EVM chain. AETHER_CRATES names packages to check instead: without their
+# tests, and for WebAssembly only if that target is named.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -14,16 +18,27 @@ declare -A zig_targets=(
     # Zig has MinGW's headers, not Microsoft's.
     [x86_64-pc-windows-msvc]=x86_64-windows-gnu
 )
-all=("${!zig_targets[@]}")
-(($#)) || set -- "${all[@]}"
+wasm=wasm32-unknown-unknown
+pure=(aether-light aether-mesh aether-crdt aether-mesh-consensus)
+all=("${!zig_targets[@]}" "$wasm")
+read -ra crates <<<"${AETHER_CRATES:-}"
+if ((${#crates[@]})); then
+    (($#)) || set -- "${!zig_targets[@]}"
+    packages=("${crates[@]/#/--package=}")
+    pure=("${crates[@]}")
+else
+    (($#)) || set -- "${all[@]}"
+    packages=(--workspace --all-targets)
+fi
 for target; do
-    [[ -v zig_targets[$target] ]] || { echo "systems: $target is none of ${all[*]}" >&2; exit 2; }
+    [[ " ${all[*]} " == *" $target "* ]] ||
+        { echo "systems: $target is none of ${all[*]}" >&2; exit 2; }
 done
 
 tools=$PWD/target/systems
-if [[ ! -e $tools/installed ]]; then
+if [[ ! -e $tools/installed || ! -d $tools/rust/lib/rustlib/$wasm ]]; then
     command -v micromamba >/dev/null || { echo "systems: install micromamba first" >&2; exit 2; }
-    micromamba create -q -y -p "$tools/rust" -c conda-forge rust=1.94 "${all[@]/#/rust-std-}"
+    micromamba create -q -y -p "$tools/rust" -c conda-forge rust=1.96 "${all[@]/#/rust-std-}"
     python3 -m venv "$tools/zig"
     "$tools/zig/bin/pip" install -q ziglang==0.15.2
     touch "$tools/installed"
@@ -54,14 +69,24 @@ mkdir -p "$apple"
 echo 'enum { kCCSuccess };' >"$apple/CommonCryptoError.h"
 echo 'int CCRandomGenerateBytes(void *, unsigned long);' >"$apple/CommonRandom.h"
 
-read -ra crates <<<"${AETHER_CRATES:-aether-node aether-sim}"
+check() {
+    local target=$1
+    local clippy=(cargo clippy --locked --keep-going --target "$target")
+    if [[ $target == "$wasm" ]]; then
+        # Automerge needs entropy, and here the application chooses its source.
+        RUSTFLAGS='--cfg getrandom_backend="custom"' \
+            "${clippy[@]}" "${pure[@]/#/--package=}" --no-default-features -- -D warnings
+    else
+        env "ZIG_TARGET=${zig_targets[$target]}" "CC_${target//-/_}=$tools/cc" \
+            "CXX_${target//-/_}=$tools/cc" "AR_${target//-/_}=$tools/ar" \
+            "${clippy[@]}" "${packages[@]}" -- -D warnings
+    fi
+}
+
 status=0
 for target; do
     outcome=ok
-    env "ZIG_TARGET=${zig_targets[$target]}" "CC_${target//-/_}=$tools/cc" \
-        "CXX_${target//-/_}=$tools/cc" "AR_${target//-/_}=$tools/ar" \
-        cargo clippy --locked --keep-going --target "$target" "${crates[@]/#/--package=}" \
-        -- -D warnings || { outcome=FAILED; status=1; }
+    check "$target" || { outcome=FAILED; status=1; }
     echo "$target: $outcome"
 done
 exit "$status"
