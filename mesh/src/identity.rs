@@ -200,10 +200,9 @@ pub(crate) fn keypair(key: &SecretKey) -> identity::Keypair {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        fs::{self, Permissions},
-        os::unix::fs::PermissionsExt as _,
-    };
+    use std::fs;
+    #[cfg(unix)]
+    use std::{fs::Permissions, os::unix::fs::PermissionsExt as _};
 
     use super::*;
 
@@ -217,15 +216,18 @@ mod tests {
         let path = folder.path().join("deeper/identity.key");
         let key = load_or_create(&path).unwrap();
         assert_eq!(load_or_create(&path).unwrap().to_bytes(), key.to_bytes());
+        #[cfg(unix)]
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1, "nothing left behind");
     }
 
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: file modes")]
     fn a_file_that_others_can_read_is_refused() {
         let folder = folder();
         let path = folder.path().join("identity.key");
         save(&path, &SecretKey::from_bytes([1; 32])).unwrap();
+        #[cfg(unix)]
         fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
         let error = load(&path).unwrap_err();
         assert!(matches!(error, IdentityError::Mode { mode: 0o644, .. }));
@@ -233,12 +235,15 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: file modes")]
     fn a_file_that_was_opened_to_a_group_is_closed_again() {
         let folder = folder();
         let path = folder.path().join("identity.key");
         save(&path, &SecretKey::from_bytes([1; 32])).unwrap();
+        #[cfg(unix)]
         fs::set_permissions(&path, Permissions::from_mode(0o660)).unwrap();
         assert_eq!(load(&path).unwrap().to_bytes(), [1; 32]);
+        #[cfg(unix)]
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }
 
@@ -249,6 +254,7 @@ mod tests {
         let whole = render(&SecretKey::from_bytes([1; 32]));
         let write = |bytes: &[u8]| {
             fs::write(&path, bytes).unwrap();
+            #[cfg(unix)]
             fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         };
         for cut in TITLE.len()..whole.len() {

@@ -141,9 +141,11 @@ fn unreadable(path: &Path, error: &io::Error) -> TaskError {
 }
 
 #[cfg(test)]
-#[cfg(unix)]
 mod tests {
+    #[cfg(unix)]
     use std::os::unix::fs::symlink;
+    #[cfg(windows)]
+    use std::os::windows::fs::symlink_file as symlink;
 
     use super::*;
 
@@ -177,6 +179,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: symbolic links")]
     fn links_and_loops_count_no_file_twice() {
         let top = tree();
         symlink("a.log", top.path().join("shared/current.log")).unwrap();
@@ -185,6 +188,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: symbolic links")]
     fn nothing_outside_the_folder_or_the_pattern_is_read() {
         let top = tree();
         symlink("../secret", top.path().join("shared/link.log")).unwrap();

@@ -42,6 +42,7 @@ fn interrupt(mut node: Person) {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 fn a_ledger_is_founded_used_and_upgraded() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -90,8 +90,8 @@ async fn srv_records_lead_to_nodes() {
 }
 
 /// Only Linux has all of 127.0.0.0/8 on its loopback interface.
-#[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: several loopback addresses")]
 async fn all_addresses_of_a_host_name_are_dialed() {
     // With `target_peers` at 0, nodes don't dial peers that they merely discover.
     let start = |host: u8, port: u16| {
@@ -157,6 +157,7 @@ fn connections_ever(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: finds interfaces in /sys")]
 async fn nodes_on_one_network_find_their_own_mesh_by_mdns() {
     if !has_lan() {
         eprintln!("skipped: mDNS needs a network interface beside loopback");

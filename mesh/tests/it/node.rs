@@ -1,6 +1,6 @@
 //! The node lifecycle: start, stop, restart and startup errors.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
+use std::{fs, time::Duration};
 
 use aether_core::SecretKey;
 use aether_mesh::{Closed, MemberEvent, Node, OpenError, Preset, SpawnError, TopicError};
@@ -163,7 +163,8 @@ async fn what_prevents_a_start_is_named() {
 
     let key = folder.path().join("identity.key");
     fs::write(&key, "-----BEGIN OPENSSH PRIVATE KEY-----").unwrap();
-    fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
+    #[cfg(unix)]
+    fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     let error = builder("start").data(folder.path()).spawn().await.unwrap_err();
     assert!(error.to_string().contains("not an Aether key file"), "{error}");
 

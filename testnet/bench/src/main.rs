@@ -10,5 +10,7 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> anyhow::Result<ExitCode> {
-    aether_bench::run(aether_bench::Options::parse())
+    let options = aether_bench::Options::parse();
+    anyhow::ensure!(cfg!(target_os = "linux"), "the bench measures by /proc: run it on Linux");
+    aether_bench::run(options)
 }

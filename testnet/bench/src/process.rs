@@ -8,10 +8,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use rustix::{
-    param::clock_ticks_per_second,
-    time::{ClockId, clock_gettime},
-};
+pub use peer_sample::cpu_time;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -137,20 +134,12 @@ impl JsonProcess {
     }
 }
 
-/// Returns the CPU time of this process: user plus system, over all threads.
-pub fn cpu_time() -> Duration {
-    let time = clock_gettime(ClockId::ProcessCPUTime);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    let nanos = u32::try_from(time.tv_nsec).unwrap_or(0);
-    Duration::new(seconds, nanos)
-}
-
 /// Returns the CPU time of another process and its descendants, to a hundredth of a second.
 pub fn cpu_time_of(process: u32) -> anyhow::Result<Duration> {
     let folder = format!("/proc/{process}");
     let status = std::fs::read_to_string(format!("{folder}/stat"))?;
     let ticks = parse_ticks(&status).context("/proc/PID/stat has no times")?;
-    let own = Duration::from_secs_f64(ticks as f64 / clock_ticks_per_second() as f64);
+    let own = peer_sample::from_ticks(ticks);
     let children = std::fs::read_to_string(format!("{folder}/task/{process}/children"))?;
     let mut children = children.split_whitespace();
     children.try_fold(own, |sum, child| Ok(sum + cpu_time_of(child.parse()?)?))
@@ -216,6 +205,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
     fn processor_time_counts_work_and_memory_counts_pages() {
         let before = (cpu_time(), memory().unwrap());
         let pages = std::hint::black_box(vec![1u8; 32 << 20]);

@@ -3,9 +3,9 @@
 use std::{
     env,
     fs::{self, File},
+    io::{Read as _, Seek as _, SeekFrom, Write as _},
     net::{Ipv4Addr, TcpListener, UdpSocket},
     ops::Range,
-    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
@@ -246,10 +246,12 @@ impl Machine {
         let (length, path) = &files[dice.below(among)];
         let within = dice.pick(&[64, usize::MAX]).min(*length);
         let offset = (length - 1 - dice.below(within)) as u64;
-        let file = File::options().read(true).write(true).open(path)?;
+        let mut file = File::options().read(true).write(true).open(path)?;
         let mut byte = [0];
-        file.read_exact_at(&mut byte, offset)?;
-        file.write_all_at(&[byte[0] ^ (1 << dice.below(8))], offset)?;
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_exact(&mut byte)?;
+        file.seek(SeekFrom::Start(offset))?;
+        file.write_all(&[byte[0] ^ (1 << dice.below(8))])?;
         Ok(format!("byte {offset} of {length} in {}", path.display()))
     }
 }

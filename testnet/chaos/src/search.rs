@@ -5,7 +5,6 @@ use std::{
     env, fmt, fs, io,
     num::NonZeroUsize,
     ops::Range,
-    os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{self, Command, Stdio},
     sync::Mutex,
@@ -115,6 +114,8 @@ impl Search {
             });
             return Ok(true);
         }
+        let no_linux = "trying seeds needs Linux: on this system, only --plans works";
+        ensure!(cfg!(target_os = "linux"), MissingTool(no_linux));
         let programs = self.programs()?;
         if self.here {
             return self.run_here(programs);
@@ -216,7 +217,9 @@ impl Search {
         let file = folder.path().join("history.txt");
         let report = fs::File::create(&file)?;
         let mut command = sandbox::enter(&this).unwrap_or_else(|| Command::new(&this));
-        command.args(&words).arg("--here").current_dir(&folder).process_group(0);
+        command.args(&words).arg("--here").current_dir(&folder);
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::process_group(&mut command, 0);
         command.stdin(Stdio::piped()).stdout(report.try_clone()?).stderr(report);
         let mut child = command.spawn()?;
         let _leash = child.stdin.take();

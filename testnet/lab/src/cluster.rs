@@ -3,7 +3,6 @@
 use std::{
     fs::{self, File},
     io::{self, Write as _},
-    os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -266,7 +265,8 @@ impl Cluster {
         command.env("XDG_CONFIG_HOME", &node.data);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         // Ctrl-C should reach only the lab, which stops its nodes itself.
-        command.process_group(0);
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::process_group(&mut command, 0);
         self.nodes[index].child = Some(command.spawn()?);
         Ok(())
     }
@@ -310,9 +310,9 @@ mod tests {
     #[test]
     fn folders_go_with_the_cluster_unless_they_were_given() {
         let place = tempfile::tempdir().unwrap();
-        let sh = || PathBuf::from("/bin/sh");
-        let given = Cluster::new(2, "m", sh(), sh(), Some(place.path())).unwrap();
-        let temporary = Cluster::new(2, "m", sh(), sh(), None).unwrap();
+        let program = || std::env::current_exe().unwrap();
+        let given = Cluster::new(2, "m", program(), program(), Some(place.path())).unwrap();
+        let temporary = Cluster::new(2, "m", program(), program(), None).unwrap();
         let folders = [given.nodes[1].data.clone(), temporary.nodes[1].data.clone()];
         assert!(folders.iter().all(|folder| folder.is_dir()));
         drop((given, temporary));

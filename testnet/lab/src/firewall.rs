@@ -10,13 +10,12 @@ use std::{
     ffi::OsString,
     fmt::Write as _,
     fs, io,
-    os::unix::process::CommandExt as _,
     process::{Command, Stdio},
 };
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::cluster::Node;
+use crate::{cluster::Node, leash::exec};
 
 /// The environment variable that identifies the lab's original network namespace.
 const OUTSIDE: &str = "LAB_OUTER_NETWORK";
@@ -46,7 +45,7 @@ pub fn enter_namespace() -> io::Result<()> {
         };
         if unshare().arg("true").stderr(Stdio::null()).status().is_ok_and(|it| it.success()) {
             let (program, args) = (env::current_exe()?, env::args_os().skip(1));
-            return Err(unshare().arg(program).args(args).env(OUTSIDE, outside).exec());
+            return Err(exec(unshare().arg(program).args(args).env(OUTSIDE, outside)));
         }
     }
     Ok(())

@@ -273,9 +273,17 @@ mod tests {
     use super::*;
 
     fn lab(seed: u64) -> Lab {
-        let sh = || PathBuf::from("/bin/sh");
+        let program = || std::env::current_exe().unwrap();
         let lines = vec!["line".to_owned()];
-        Lab::new(Options { aether: sh(), leash: sh(), nodes: 10, seed, lines, data: None }).unwrap()
+        Lab::new(Options {
+            aether: program(),
+            leash: program(),
+            nodes: 10,
+            seed,
+            lines,
+            data: None,
+        })
+        .unwrap()
     }
 
     #[test]

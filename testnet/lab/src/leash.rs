@@ -10,7 +10,6 @@ use std::{
     convert::Infallible,
     ffi::OsString,
     io,
-    os::unix::process::CommandExt as _,
     path::Path,
     process::{self, Command},
 };
@@ -33,7 +32,18 @@ pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<Infallible> {
     let parent = args.next().and_then(|id| id.to_str()?.parse().ok()).ok_or_else(wrong)?;
     let program = args.next().ok_or_else(wrong)?;
     tie(parent)?;
-    Err(Command::new(program).args(args).exec())
+    Err(exec(Command::new(program).args(args)))
+}
+
+/// Replaces this process by a command. Returns only on error.
+#[cfg(unix)]
+pub(crate) fn exec(command: &mut Command) -> io::Error {
+    std::os::unix::process::CommandExt::exec(command)
+}
+
+#[cfg(windows)]
+pub(crate) fn exec(_: &mut Command) -> io::Error {
+    io::ErrorKind::Unsupported.into()
 }
 
 #[cfg(target_os = "linux")]

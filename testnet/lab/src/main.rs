@@ -9,8 +9,6 @@ use std::{
 use aether_lab::{Lab, Options, Stage, TOPIC, firewall, leash, tour};
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
-use futures::{StreamExt as _, stream::FuturesUnordered};
-use tokio::signal::unix::{SignalKind, signal};
 
 /// Starts aether nodes on this machine and runs end-to-end scenarios on them.
 #[derive(Debug, Parser)]
@@ -86,7 +84,11 @@ fn fail(error: &str) -> ExitCode {
 }
 
 /// Runs until completion or a signal. Either way the lab is dropped here, which kills its nodes.
+#[cfg(unix)]
 async fn until_signal(args: Args) -> Result<ExitCode> {
+    use futures::{StreamExt as _, stream::FuturesUnordered};
+    use tokio::signal::unix::{SignalKind, signal};
+
     let stops = [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()];
     let mut signals = FuturesUnordered::new();
     for stop in stops {
@@ -102,7 +104,15 @@ async fn until_signal(args: Args) -> Result<ExitCode> {
     Ok(ExitCode::from(u8::try_from(128 + kind.as_raw_value())?))
 }
 
+#[cfg(windows)]
+async fn until_signal(args: Args) -> Result<ExitCode> {
+    run(args).await
+}
+
 async fn run(args: Args) -> Result<ExitCode> {
+    if cfg!(windows) {
+        bail!("the lab needs Linux or macOS: run it in WSL, or run `aether testnet tour`");
+    }
     let seed = match args.seed {
         Some(seed) => seed,
         None => getrandom::u64().context("failed to generate a seed")? >> 32,

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: reads /proc")]
     fn a_process_has_something_in_memory() {
         let me = std::process::id();
         assert!(resident(me).unwrap() > 0 && peak(me).unwrap() > 0);

@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io,
-    os::unix::process::CommandExt as _,
     path::PathBuf,
     process::{Child, Command, Stdio},
 };
@@ -59,7 +58,8 @@ impl Workers {
         command.args(["--name", name, "--slow", &slow.to_string()]);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         // Ctrl-C should reach only the lab, which stops its workers itself.
-        command.process_group(0);
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::process_group(&mut command, 0);
         self.running.push((name.to_owned(), command.spawn()?));
         Ok(())
     }

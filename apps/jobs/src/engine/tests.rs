@@ -1,6 +1,5 @@
 //! Whole jobs and single tasks on real files.
 
-#[cfg(unix)]
 mod commands;
 mod doubts;
 mod functions;

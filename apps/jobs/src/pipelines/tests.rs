@@ -312,8 +312,8 @@ async fn parts_spread_to_a_new_member_and_come_back() {
     assert!(status.parts.iter().all(|part| part.counts.read > 0));
 }
 
-#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn a_failing_command_shows_its_stderr_and_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let needed = folder.path().join("needed-file");
@@ -350,8 +350,8 @@ async fn a_part_waits_for_a_member_that_has_its_function() {
     assert_eq!(first.read(Output::Results, 1).await, ["HELLO\t!"]);
 }
 
-#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn a_part_that_fails_on_the_leader_goes_to_another_member() {
     let mut broken = config();
     broken.engine.wrapper = vec!["false".into()];

@@ -162,8 +162,8 @@ async fn a_result_that_its_holders_have_lost_is_called_lost() {
     assert!(matches!(&error, Error::NotFound(why) if why.contains("is lost")), "{error}");
 }
 
-#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn only_its_owner_cancels_a_job_and_a_copy_of_it_does_not_run_again() {
     let cluster = Cluster::start(2, |_, _| {}).await;
     let jobs = &cluster.jobs[1];
@@ -219,6 +219,7 @@ async fn a_second_broker_is_named_and_jobs_are_refused() {
 
 /// `AETHER_JOBS` sets the number of jobs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: runs cat")]
 async fn two_of_seven_workers_with_the_same_wrong_answers_are_outvoted_and_named() {
     let total: usize = std::env::var("AETHER_JOBS").map_or(4, |jobs| jobs.parse().unwrap());
     let function = Function::new("answer", 1);

@@ -136,7 +136,9 @@ pub(crate) fn from_pem(text: &str) -> Option<CertificateDer<'static>> {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, os::unix::fs::PermissionsExt as _, sync::Arc};
+    #[cfg(unix)]
+    use std::os::unix::fs::PermissionsExt as _;
+    use std::{fs, sync::Arc};
 
     use aether_core::PublicKey;
     use aether_listener::tls::{provider, server_builder};
@@ -168,6 +170,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let first = own(data.path(), &["localhost", "127.0.0.1"]);
         let (certificate, key) = self_signed_paths(data.path());
+        #[cfg(unix)]
         assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(!fs::read_to_string(&certificate).unwrap().contains("PRIVATE"));
         assert_eq!(own(data.path(), &["127.0.0.1", "localhost"]), first);

@@ -186,7 +186,7 @@ impl Sources {
 
 /// `$XDG_CONFIG_HOME/aether/config.toml`, or under `~/.config`; on Windows under `%APPDATA%`.
 pub fn default_path() -> Option<PathBuf> {
-    Some(crate::system::config_home()?.join("aether/config.toml"))
+    Some(crate::system::config_home()?.join("aether").join("config.toml"))
 }
 
 /// `$XDG_DATA_HOME/aether`, or under `~/.local/share`; on Windows under `%LOCALAPPDATA%`.

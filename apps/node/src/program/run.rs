@@ -242,11 +242,13 @@ mod tests {
 
     #[test]
     fn the_data_folder_is_private_and_left_empty() {
+        #[cfg(unix)]
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("a/b");
         prepare(&data).unwrap();
         prepare(&data).unwrap();
+        #[cfg(unix)]
         assert_eq!(fs::metadata(&data).unwrap().permissions().mode() & 0o777, 0o700);
         assert_eq!(fs::read_dir(&data).unwrap().count(), 0);
     }

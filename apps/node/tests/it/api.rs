@@ -203,6 +203,7 @@ async fn streams_are_bounded_and_freed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn members_come_and_go() {
     let alice = Node::start("come", &[]).await;
     let mut changes = alice.client.member_events().await.unwrap();

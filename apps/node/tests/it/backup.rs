@@ -130,6 +130,7 @@ async fn a_member_catches_up_and_gets_its_vote_back_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_backup_is_private_and_audited_and_goes_through_a_pipe() {
     let mut node = Node::start("backup-pipe", &["--api-auth", "token"]).await;
     let mut create = node.aether(&["backup", "create", "-"]).spawn().unwrap();
@@ -161,9 +162,11 @@ async fn a_backup_is_private_and_audited_and_goes_through_a_pipe() {
 async fn a_restore_is_whole_or_leaves_nothing() {
     let node = Node::start("backup-whole", &[]).await;
     ok(&node, "backup create saved");
-    let full = File::options().write(true).open("/dev/full").unwrap();
-    let unwritten = output(node.aether(&["backup", "create", "-"]).stdout(full));
-    assert!(failure(&unwritten, 1).contains("can't write the backup: No space"));
+    if cfg!(target_os = "linux") {
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        let unwritten = output(node.aether(&["backup", "create", "-"]).stdout(full));
+        assert!(failure(&unwritten, 1).contains("can't write the backup: No space"));
+    }
     let saved = node.home.path().join("saved");
     let bytes = fs::read(&saved).unwrap();
     let mut altered = bytes.clone();

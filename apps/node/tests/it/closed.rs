@@ -3,12 +3,10 @@
 mod lifecycle;
 mod roles;
 
-use std::os::unix::fs::PermissionsExt as _;
-
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Node, aether, data, failure, output, stderr, stdout, until};
+use crate::support::{Node, aether, assert_private, data, failure, output, stderr, stdout, until};
 
 fn json(output: &std::process::Output) -> Value {
     assert!(output.status.success(), "{}", stderr(output));
@@ -26,8 +24,7 @@ fn founded(name: &str) -> (TempDir, String) {
 async fn a_mesh_is_founded_joined_and_a_member_revoked() {
     let (home, mesh) = founded("house");
     let folder = data(home.path()).join("admin");
-    let mode = folder.join("admin.key").metadata().unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
+    assert_private(&folder.join("admin.key"));
     let admin = Node::start_in(home, "house", &["--admin", folder.to_str().unwrap()]).await;
     let status = admin.client.status().await.unwrap();
     assert_eq!(status.mesh.id, mesh);

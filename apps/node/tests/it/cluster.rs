@@ -228,6 +228,7 @@ async fn until_doctor_says(node: &Node, text: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn settings_are_compared_at_the_founding_and_afterwards() {
     let text = small(&["a", "b"]);
     let edited = text.replace("=9", "=8");
@@ -249,6 +250,7 @@ async fn settings_are_compared_at_the_founding_and_afterwards() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_wiped_only_member_joins_what_others_hold_or_says_that_it_has_not() {
     let text = small(&["a"]);
     let a = start(None, "a", &text, None).await;
@@ -277,6 +279,7 @@ async fn a_wiped_only_member_joins_what_others_hold_or_says_that_it_has_not() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_changed_secret_keeps_keys_and_spaces_and_shuts_the_old_one_out() {
     let old = small(&["a"]);
     let new = old.replace("secret =", "secret = 'the second for this test'\nfirst_secret =");
@@ -303,6 +306,7 @@ async fn the_sample_secret_founds_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn an_only_member_founds_nothing_in_place_of_what_a_repair_has_dropped() {
     let text = small(&["a"]);
     let mut node = start(None, "a", &text, None).await;
@@ -317,6 +321,7 @@ async fn an_only_member_founds_nothing_in_place_of_what_a_repair_has_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_lost_copy_is_joined_again_and_one_that_was_left_is_not() {
     let text = small(&["a"]);
     let a = start(None, "a", &text, None).await;

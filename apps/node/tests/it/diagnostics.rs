@@ -1,8 +1,7 @@
 //! `aether debug`: the log's level, the audit log and bundles.
 
 use std::{
-    collections::BTreeMap, fs, io::Read as _, net::TcpListener, os::unix::fs::PermissionsExt as _,
-    path::Path, process::Output,
+    collections::BTreeMap, fs, io::Read as _, net::TcpListener, path::Path, process::Output,
 };
 
 use aether_node::api::{AuditKind, AuditLog};
@@ -12,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{
     secured::token,
-    support::{Node, aether, failure, http, output, stderr, stdout, until},
+    support::{Node, aether, assert_private, failure, http, output, stderr, stdout, until},
 };
 
 fn run(home: &Path, line: &str) -> Output {
@@ -49,11 +48,8 @@ fn unpack(file: &Path) -> BTreeMap<String, String> {
     files
 }
 
-fn mode(path: &Path) -> u32 {
-    path.metadata().expect("it is there").permissions().mode() & 0o777
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_changed_level_lasts_until_its_time_or_sighup() {
     let node = start("levels", "api.auth = 'token'\nlog.filter = 'warn'").await;
     let home = node.home.path();
@@ -79,6 +75,7 @@ async fn a_changed_level_lasts_until_its_time_or_sighup() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn the_audit_log_says_who_changed_what_and_who_was_refused() {
     let mut node = start("audit", "api.auth = 'token'").await;
     let home = node.home.path().to_owned();
@@ -108,7 +105,7 @@ async fn the_audit_log_says_who_changed_what_and_who_was_refused() {
     for name in ["audit/changes.jsonl", "audit/refusals.jsonl"] {
         let text = fs::read_to_string(node.data().join(name)).unwrap();
         assert!(!text.contains("hush") && !text.contains(writer), "{text}");
-        assert_eq!(mode(&node.data().join(name)), 0o600);
+        assert_private(&node.data().join(name));
     }
 
     node.program.signal("TERM");
@@ -142,6 +139,7 @@ async fn an_audit_log_that_cannot_be_written_stops_nothing_and_tells_of_the_gap(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_bundle_has_no_secret_and_no_data_whether_the_node_is_up_or_down() {
     let settings = "api.auth = 'token'\naudit.level = 'writes'\ncdn.listen = '127.0.0.1:0'\n\
                     log.filter = 'warn,aether=debug'\n\
@@ -183,7 +181,7 @@ async fn a_bundle_has_no_secret_and_no_data_whether_the_node_is_up_or_down() {
     assert!(!up["README"].contains("Could not be had"), "{}", up["README"]);
     assert!(up["log.txt"].contains("(hidden)=off,(hidden)=off"), "{}", up["log.txt"]);
     assert!(up["features/queues.json"].contains("mail") && up["metrics.txt"].contains("aether_"));
-    assert_eq!(mode(&home.join("up.tgz")), 0o600);
+    assert_private(&home.join("up.tgz"));
 
     node.program.signal("TERM");
     node.program.ended().await;

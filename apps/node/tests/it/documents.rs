@@ -1,6 +1,6 @@
 //! `aether doc`, and the routes behind it.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
+use std::{fs, path::Path, process::Output};
 
 use aether_node::api::{
     DocumentAction, DocumentChange, DocumentEvent, DocumentOrigin, DocumentSplice,
@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use crate::{
     secured::token,
     spaces::space_pair,
-    support::{Node, Running, failure, http, output, read_line, stderr, stdout, until, within},
+    support::{
+        Node, Running, failure, http, output, read_line, set_mode, stderr, stdout, until, within,
+    },
 };
 
 fn doc(node: &Node, arguments: &[&str]) -> Output {
@@ -106,10 +108,11 @@ fn editor(home: &Path, does: &str) {
     );
     let path = home.join("editor");
     fs::write(&path, script).expect("a script can be written");
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("and run");
+    set_mode(&path, 0o755);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn an_edit_is_merged_with_what_others_type_meanwhile() {
     let (first, second) = space_pair("edit").await;
     write(&first, "one\ntwo\nthree\n").await;
@@ -152,6 +155,7 @@ async fn an_edit_is_merged_with_what_others_type_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn what_was_typed_is_kept_when_it_can_not_be_merged() {
     let node = Node::start("kept", &[]).await;
     node.client.create_space("guests").await.unwrap();

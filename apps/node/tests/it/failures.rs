@@ -2,14 +2,13 @@
 //! be the documented one.
 
 use std::{
-    fs::{self, Permissions},
+    fs,
     net::{TcpListener, UdpSocket},
-    os::unix::fs::PermissionsExt as _,
     path::Path,
     process::Output,
 };
 
-use crate::support::{aether, data, failure, output};
+use crate::support::{NOT_FOUND, aether, data, failure, output, set_mode};
 
 fn run(home: &Path, flags: &[&str]) -> Output {
     let mut command = aether(home);
@@ -36,7 +35,7 @@ fn a_config_file_that_is_not_there() {
     let home = tempfile::tempdir().unwrap();
     let message = failure(&run(home.path(), &["--config", "nowhere.toml"]), 2);
     assert!(message.contains("can't read the config file nowhere.toml"), "{message}");
-    assert!(message.contains("No such file"), "{message}");
+    assert!(message.contains(NOT_FOUND), "{message}");
 }
 
 #[test]
@@ -58,7 +57,8 @@ fn a_port_that_is_in_use() {
     let taken = tcp.local_addr().unwrap();
     let message = failure(&run(home.path(), &["--api", &taken.to_string()]), 1);
     assert!(message.contains(&format!("HTTP API to {taken}")), "{message}");
-    assert!(message.contains("--api") && message.contains("in use"), "{message}");
+    let in_use = if cfg!(windows) { "(os error 10048)" } else { "in use" };
+    assert!(message.contains("--api") && message.contains(in_use), "{message}");
 
     let listen = format!("/ip4/127.0.0.1/tcp/{}", taken.port());
     let message = failure(&run(home.path(), &["--listen", &listen]), 1);
@@ -82,9 +82,15 @@ fn a_data_folder_that_can_not_be_used() {
         let expected = format!("can't use the data folder {}", folder.display());
         assert!(message.contains(&expected) && message.contains("--data"), "{message}");
     }
+}
+
+#[test]
+#[cfg_attr(windows, ignore = "needs Unix: file modes")]
+fn a_data_folder_that_can_not_be_written() {
+    let home = tempfile::tempdir().unwrap();
     let closed = home.path().join("closed");
     fs::create_dir(&closed).unwrap();
-    fs::set_permissions(&closed, Permissions::from_mode(0o500)).unwrap();
+    set_mode(&closed, 0o500);
     // Root ignores permissions, so fall back to /proc, where nobody can create a file.
     let folder = match fs::write(closed.join("trial"), "") {
         Err(_) => closed.to_str().unwrap(),
@@ -92,7 +98,7 @@ fn a_data_folder_that_can_not_be_used() {
     };
     let message = failure(&run(home.path(), &["--data", folder]), 1);
     assert!(message.contains(&format!("can't use the data folder {folder}")), "{message}");
-    fs::set_permissions(&closed, Permissions::from_mode(0o700)).unwrap();
+    set_mode(&closed, 0o700);
 }
 
 #[test]
@@ -103,7 +109,7 @@ fn a_key_file_of_another_program() {
     let file = data.join("identity.key");
     let foreign = "-----BEGIN OPENSSH PRIVATE KEY-----\n";
     fs::write(&file, foreign).unwrap();
-    fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+    set_mode(&file, 0o600);
     for message in [
         failure(&run(home.path(), &[]), 1),
         failure(&output(aether(home.path()).args(["key", "show"])), 1),

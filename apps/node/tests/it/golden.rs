@@ -66,6 +66,11 @@ async fn the_openapi_document_is_unchanged() {
     assert_golden("openapi.txt", &lines);
 }
 
+/// Returns a command's short help, in which the program has the same name on every system.
+pub(crate) fn help(home: &Path, command: &[&str]) -> String {
+    stdout(&output(aether(home).args(command).arg("-h"))).replace("aether.exe", "aether")
+}
+
 /// Returns the entries under a heading of a help text, each with its wrapped lines joined.
 pub(crate) fn entries(help: &str, heading: &str) -> Vec<String> {
     let lines = help.lines().skip_while(|line| *line != heading).skip(1);
@@ -98,7 +103,7 @@ fn signature(entry: &str) -> String {
 
 /// Describes a command and its subcommands.
 fn describe(home: &Path, command: &[&str], lines: &mut Vec<String>) {
-    let help = stdout(&output(aether(home).args(command).arg("-h")));
+    let help = help(home, command);
     lines.extend(help.lines().find_map(|line| line.strip_prefix("Usage: ")).map(str::to_owned));
     lines
         .extend(entries(&help, "Arguments:").iter().map(|entry| format!("  {}", signature(entry))));

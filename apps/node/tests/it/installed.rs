@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, File},
-    os::unix::fs::MetadataExt as _,
     path::Path,
     process::{Command, Output},
 };
@@ -22,6 +21,7 @@ fn locked(node: &Node) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: /dev/null")]
 async fn the_systems_node_serves_only_users_without_their_own() {
     let node = Node::start("system", &[]).await;
     let folder = tempfile::tempdir().unwrap();
@@ -65,6 +65,7 @@ async fn backups_and_repairs_use_the_folder_of_the_systems_node() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: /dev/null")]
 async fn a_user_without_a_token_is_told_how_to_get_one() {
     let node = Node::start("system-token", &["--api-auth", "token"]).await;
     let folder = tempfile::tempdir().unwrap();
@@ -79,16 +80,22 @@ async fn a_user_without_a_token_is_told_how_to_get_one() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: inode numbers")]
 async fn only_the_journal_gets_priorities() {
     for is_journal in [true, false] {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("log");
         let log = File::create(&path).unwrap();
-        let stat = log.metadata().unwrap();
-        let stream = format!("{}:{}", stat.dev(), if is_journal { stat.ino() } else { 0 });
         let mut command = aether(home.path());
         command.args(["run", "--preset", "local", "--api", "127.0.0.1:0"]);
-        let _node = Running::start(command.env("JOURNAL_STREAM", stream).stderr(log));
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::MetadataExt as _;
+            let stat = log.metadata().unwrap();
+            let stream = format!("{}:{}", stat.dev(), if is_journal { stat.ino() } else { 0 });
+            command.env("JOURNAL_STREAM", stream);
+        }
+        let _node = Running::start(command.stderr(log));
         let line = || {
             let text = fs::read_to_string(&path).unwrap();
             text.lines().find(|line| line.contains("starting a new node")).map(str::to_owned)
@@ -110,6 +117,7 @@ fn each_command_gets_a_man_page() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: runs git in an empty environment")]
 fn only_optimized_builds_ask_git_for_the_commit() {
     let root = tempfile::tempdir().unwrap();
     let script = root.path().join("script");

@@ -48,6 +48,7 @@ async fn worker(mesh: &str, allow: &str) -> Node {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn every_kind_of_input_and_output_gives_the_same_result() {
     let node = worker("job-inputs", "--allow-jobs").await;
     let home = node.home.path();
@@ -80,11 +81,14 @@ async fn every_kind_of_input_and_output_gives_the_same_result() {
     assert!(prints(home, "aether job list").contains(&id));
     let detached = prints(home, "aether job run --on books --detach").trim().parse().unwrap();
     assert!(node.client.job(detached, DEADLINE).await.unwrap().has_ended());
-    assert_fails(home, &format!("aether job result {id} >/dev/full"), 1, "incomplete");
+    if cfg!(target_os = "linux") {
+        assert_fails(home, &format!("aether job result {id} >/dev/full"), 1, "incomplete");
+    }
     assert_fails(home, &format!("aether job delete {id}; aether job result {id}"), 1, "deleted");
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn results_have_named_columns_and_guesses_are_said() {
     let node = worker("job-tables", "--allow-commands").await;
     let home = node.home.path();
@@ -109,6 +113,7 @@ async fn results_have_named_columns_and_guesses_are_said() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn a_failure_is_explained_and_writes_nothing() {
     let node = worker("job-failure", "--allow-commands").await;
     let home = node.home.path();
@@ -130,6 +135,7 @@ async fn a_failure_is_explained_and_writes_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn ctrl_c_cancels_a_job_and_other_signals_leave_it() {
     let node = worker("job-signals", "--allow-commands").await;
     for (signal, says, state) in [("INT", "cancelled", "cancelled"), ("TERM", "goes on", "running")]
@@ -152,6 +158,7 @@ async fn ctrl_c_cancels_a_job_and_other_signals_leave_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: GNU's timeout")]
 fn mistakes_are_refused_before_any_work() {
     let home = tempfile::tempdir().unwrap();
     prints(home.path(), "mkdir full; echo a >full/a");
@@ -182,6 +189,7 @@ fn mistakes_are_refused_before_any_work() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn the_doctor_finds_a_missing_folder() {
     let node = worker("job-doctor", "--allow-commands").await;
     let said = stdout(&shell(node.home.path(), "rm -r books; aether doctor -o json"));
@@ -225,7 +233,7 @@ async fn against(router: Router, home: &Path, line: &str) -> Output {
 async fn a_result_that_is_cut_short_is_resumed_or_fails() {
     let home = tempfile::tempdir().unwrap();
     assert!(failure(&download(home.path(), &[7]).await, 1).contains("after 7 bytes"));
-    assert_eq!(prints(home.path(), "ls -A"), "");
+    assert_eq!(fs::read_dir(&home).unwrap().count(), 0);
     assert!(download(home.path(), const { &[7, 3, 9, COUNTS.len()] }).await.status.success());
     assert_eq!(fs::read_to_string(home.path().join("out")).unwrap(), COUNTS);
 }
@@ -233,7 +241,8 @@ async fn a_result_that_is_cut_short_is_resumed_or_fails() {
 #[tokio::test]
 async fn an_upload_that_the_node_has_changed_is_not_signed() {
     let home = tempfile::tempdir().unwrap();
-    prints(home.path(), "echo cat >map.sh; aether job key");
+    fs::write(home.path().join("map.sh"), "cat\n").unwrap();
+    assert!(output(aether(home.path()).args(["job", "key"])).status.success());
     let other = async |_script: String| Json(json!({ "id": "0".repeat(64), "size": 4 }));
     let router = Router::new()
         .route("/v1/jobs/drafts", post(Json(json!({ "id": "0123456789ab", "coordinators": [] }))))

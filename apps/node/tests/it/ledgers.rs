@@ -253,6 +253,7 @@ async fn dev_ledger(home: &Path, more: &[&str]) -> (Running, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_ledger_to_play_with_is_the_same_for_a_seed_and_goes_on_where_it_is_kept() {
     let home = tempfile::tempdir().unwrap();
     let (mut program, printed) =
@@ -286,6 +287,7 @@ async fn a_ledger_to_play_with_is_the_same_for_a_seed_and_goes_on_where_it_is_ke
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
     let home = tempfile::tempdir().unwrap();
     let (_program, printed) = dev_ledger(home.path(), &["--data", "kept"]).await;
@@ -297,7 +299,7 @@ async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
     };
     let ask = |arguments: &[&str]| output(&mut command(arguments));
     let program = env!("CARGO_BIN_EXE_aether");
-    let signer = format!("{program} ledger keys sign carol");
+    let signer = format!("'{program}' ledger keys sign carol");
     let sent = ask(&["send", "dev", "bob", "5", "--signer", &signer]);
     assert!(sent.status.success(), "{}", stderr(&sent));
     assert!(stderr(&sent).contains("signed for the ledger"), "{}", stderr(&sent));

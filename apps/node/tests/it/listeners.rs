@@ -11,7 +11,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{Node, aether_after, output, stderr, within};
+use crate::support::{Node, aether, aether_after, output, stderr, within};
 
 const CONFIG: &str = "config.toml";
 /// Settings that enable every listener, including the CDN edge.
@@ -25,12 +25,12 @@ const ALL_LISTENERS: &str = "
 const LISTENERS: [&str; 6] = ["etcd", "nats", "faktory", "beanstalkd", "site", "api"];
 
 /// Starts a node with every listener and the additional `settings`, from a shell that first runs
-/// `setup`.
+/// `setup`. For `:`, which does nothing, it needs no shell.
 async fn start(setup: &str, settings: &str) -> Node {
     let home = tempfile::tempdir().expect("there is room");
     fs::write(home.path().join(CONFIG), format!("{ALL_LISTENERS}{settings}"))
         .expect("there is room");
-    let command = aether_after(setup, home.path());
+    let command = if setup == ":" { aether(home.path()) } else { aether_after(setup, home.path()) };
     let node = Node::start_by(command, home, "listeners", &["--config", CONFIG]).await;
     node.until_logged("Ctrl-C").await;
     node

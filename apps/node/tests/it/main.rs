@@ -26,7 +26,6 @@ mod installed;
 mod jobs;
 mod ledgers;
 mod listeners;
-#[cfg(target_os = "linux")]
 mod memory;
 mod metrics;
 mod newcomers;

@@ -115,6 +115,7 @@ fn repeated(op: &Value, count: usize, others: &[Value]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: reads memory use in /proc")]
 async fn a_store_refuses_what_does_not_fit_and_takes_writes() {
     let create = ["kv", "create", "--members", "1"];
     let capped = Capped::start("memory-store", &["--etcd", "127.0.0.1:0"], &create).await;
@@ -169,6 +170,7 @@ async fn a_store_refuses_what_does_not_fit_and_takes_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: reads memory use in /proc")]
 async fn a_sharded_map_refuses_what_does_not_fit_and_takes_writes() {
     let create = ["kv", "map", "create", "map", "--shards", "2", "--replicas", "1"];
     let capped = Capped::start("memory-map", &[], &create).await;
@@ -194,6 +196,7 @@ async fn a_sharded_map_refuses_what_does_not_fit_and_takes_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: reads memory use in /proc")]
 async fn a_broker_refuses_what_does_not_fit_and_takes_writes() {
     let flags = ["--nats", "--faktory", "--beanstalkd"].map(|flag| [flag, "127.0.0.1:0"]).concat();
     let capped =

@@ -4,7 +4,7 @@ use std::{fs, process::Output};
 
 use serde_json::{Value, json};
 
-use crate::support::{Node, aether, aether_after, failure, output, stderr, stdout, until};
+use crate::support::{Node, aether, failure, output, stderr, stdout, until};
 
 fn run(node: &Node, line: &str) -> Output {
     output(node.aether(&line.split(' ').collect::<Vec<_>>()).env("AETHER_PASSWORD", "old"))
@@ -56,9 +56,10 @@ async fn a_pinned_folder_keeps_its_files_and_a_blob_comes_from_stdin() {
     fs::create_dir_all(home.join("photos/empty")).unwrap();
     fs::write(home.join("photos/one"), "hello").unwrap();
     let added = run(&node, "blob add photos");
-    assert!(stderr(&added).contains("photos/empty"));
+    assert!(stderr(&added).contains(&format!("photos{}empty", std::path::MAIN_SEPARATOR)));
     done(&node, &format!("blob pin {}", stdout(&added).trim()));
-    let piped = output(aether_after("exec <photos/one", home).args(["blob", "add", "-"]));
+    let input = fs::File::open(home.join("photos/one")).unwrap();
+    let piped = output(aether(home).args(["blob", "add", "-"]).stdin(input));
     let file = stdout(&piped).trim().to_owned();
     assert!(failure(&run(&node, &format!("blob remove {file}")), 1).contains("pin"));
     done(&node, &format!("blob pin {file}"));
@@ -71,7 +72,8 @@ async fn keys_are_imported_and_a_new_ledger_proves_balances() {
     fs::write(home.join("secret"), "Ab".repeat(32) + "\r\n").unwrap();
     let address = done(&node, "ledger keys import main secret");
     fs::write(home.join("password"), "new\n").unwrap();
-    let mut change = aether_after("exec <password", home);
+    let mut change = aether(home);
+    change.stdin(fs::File::open(home.join("password")).unwrap());
     change.args(["ledger", "keys", "password"]).env("AETHER_PASSWORD", "old");
     assert_eq!(stdout(&output(&mut change)).trim(), address);
     failure(&run(&node, "ledger keys sign"), 1);

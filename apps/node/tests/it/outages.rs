@@ -287,6 +287,7 @@ async fn shards_without_any_copy_start_empty_only_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_group_without_a_quorum_makes_its_node_unready() {
     let (a, b) = Node::pair("outages-group").await;
     let ticket = ok(&a, "group create sales --validators 2");
@@ -355,6 +356,7 @@ async fn a_wiped_validator_of_an_idle_group_votes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_quorum_that_started_over_is_found_out_and_the_survivor_restores_the_group() {
     let (mut nodes, ticket) = group("outages-fork", 4).await;
     for _ in 0..60 {
@@ -433,6 +435,7 @@ async fn the_log_tells_of_leaders_and_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_node_with_a_store_and_a_broker_closes_its_files_when_it_stops() {
     let mut node = Node::start("outages-stop", &[]).await;
     ok(&node, "kv create");
@@ -443,6 +446,7 @@ async fn a_node_with_a_store_and_a_broker_closes_its_files_when_it_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_leader_that_is_stopped_hands_over_first() {
     let ([mut a, b, _c], _) = three("outages-handover", "kv create", "kv join").await;
     until_state(&b, ReplicationState::Healthy).await;

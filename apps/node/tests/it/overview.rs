@@ -55,6 +55,7 @@ async fn ask(viewer: &aether_mesh::Node, node: &Node, request: Value) -> Vec<Val
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn an_open_mesh_shows_only_the_nodes_that_allow_it() {
     let first = start("viewers", "name = '<b>twin</b>'", &[]).await;
     let status = first.client.status().await.unwrap();

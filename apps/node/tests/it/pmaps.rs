@@ -100,6 +100,7 @@ async fn what_one_member_is_given_all_nodes_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_member_that_was_restarted_serves_and_one_that_retires_hands_over() {
     let (first, mut second) = serving("pmap restart").await;
     for n in 0..10 {

@@ -20,6 +20,7 @@ fn ok(node: &Node, arguments: &[&str]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_program_works_on_tasks_and_an_operator_sees_what_failed() {
     let node = Node::start("queue-work", &[]).await;
     assert!(failure(&queue(&node, &["list"]), 1).contains("aether queue create"));

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::{
-    golden::{assert_golden, entries},
+    golden::{assert_golden, entries, help},
     support::{aether, output, stdout},
 };
 
@@ -24,10 +24,6 @@ const SHARED: [&str; 9] = [
 
 fn is_shared(entry: &str) -> bool {
     SHARED.iter().any(|flag| entry.starts_with(flag))
-}
-
-fn help(home: &Path, command: &[&str]) -> String {
-    stdout(&output(aether(home).args(command).arg("-h")))
 }
 
 /// Puts wrapped help on one line, and keeps it from being read as HTML.

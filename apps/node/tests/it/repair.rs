@@ -46,6 +46,7 @@ async fn state(node: &Node) -> (String, Option<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn what_a_disk_has_damaged_is_named_and_repaired_and_comes_from_another_node() {
     let (first, mut second) = space_pair("repair").await;
     let seed = first.client.status().await.unwrap().addresses[0].to_string();
@@ -104,6 +105,7 @@ fn without_a_node_there_is_nothing_to_repair() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_repair_that_was_interrupted_is_finished() {
     let mut node = Node::start("interrupted", &[]).await;
     assert!(output(&mut node.aether(&["space", "create", "guests"])).status.success());
@@ -137,6 +139,7 @@ fn ok(node: &Node, line: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_repair_names_each_replica_that_it_drops() {
     let mut node = Node::start("dropped", &[]).await;
     for line in ["kv create orders", "kv map create carts --shards 4", "queue create"] {
@@ -165,6 +168,7 @@ async fn a_repair_names_each_replica_that_it_drops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn entries_and_revocations_survive_earlier_damage_in_the_journal() {
     let mut node = Node::start("later", &[]).await;
     for line in ["kv create", "space create guests"] {
@@ -235,6 +239,7 @@ fn spoil(file: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_repair_names_the_replicas_whose_records_are_lost_too() {
     let mut node = Node::start("inventory", &[]).await;
     for line in ["kv create orders", "queue create", "group create club --validators 1"] {
@@ -311,6 +316,7 @@ fn damage_late(folder: &Path, bits: u8) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_flipped_bit_in_each_log_costs_a_lone_node_nothing() {
     let node = lone_node("KILL").await;
     damage_late(&node.data().join("store/logs"), 1);
@@ -323,6 +329,7 @@ async fn a_flipped_bit_in_each_log_costs_a_lone_node_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_lone_node_that_lost_records_keeps_the_rest_and_waits_for_its_operator() {
     let node = lone_node("KILL").await;
     damage_late(&node.data().join("store/logs"), 0xff);
@@ -339,6 +346,7 @@ async fn a_lone_node_that_lost_records_keeps_the_rest_and_waits_for_its_operator
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn after_a_cut_of_the_engines_journal_a_group_takes_its_blocks_from_its_log() {
     let node = lone_node("TERM").await;
     damage_late(&node.data().join("store/engine"), 0xff);
@@ -354,6 +362,7 @@ async fn after_a_cut_of_the_engines_journal_a_group_takes_its_blocks_from_its_lo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_damaged_row_costs_only_its_store_and_a_group_executes_again() {
     let node = lone_node("TERM").await;
     let faults = Faults::new();
@@ -392,6 +401,7 @@ async fn break_group(data: &Path, id: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_group_or_ledger_that_fails_to_open_makes_the_node_unready() {
     let owner = Signers::one(SecretKey::from_bytes([1; 32]).public()).address();
     let ledger = format!("ledger init coins --validators 1 --fund {owner}=1000");

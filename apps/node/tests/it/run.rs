@@ -3,7 +3,6 @@
 use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
-    os::{fd::OwnedFd, unix::net::UnixStream},
     process::Stdio,
 };
 
@@ -41,8 +40,9 @@ async fn lines_go_from_one_node_to_the_other() {
 async fn a_process_for_each_line_works_too() {
     let (alice, bob) = Node::pair("processes").await;
     let mut messages = bob.client.subscribe("t").await.unwrap();
-    let echo = std::process::Command::new("echo").arg("hello").stdout(Stdio::piped()).spawn();
-    let input = echo.unwrap().stdout.take().unwrap();
+    let (input, mut pipe) = std::io::pipe().unwrap();
+    pipe.write_all(b"hello\n").unwrap();
+    drop(pipe);
     let published = output(alice.aether(&["topic", "publish", "t", "-o", "json"]).stdin(input));
     let summary: Value = serde_json::from_str(&stdout(&published)).unwrap();
     assert_eq!(summary["published"], 1);
@@ -81,6 +81,7 @@ async fn status_and_peers_are_shown_as_json_and_as_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_signal_stops_the_node_in_order() {
     for signal in ["TERM", "INT"] {
         let mut node = Node::start("stop", &[]).await;
@@ -120,6 +121,7 @@ async fn a_dead_node_is_distinguished_from_none_and_starts_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn readers_stop_as_requested() {
     let node = Node::start("readers", &[]).await;
     let waited = ["topic", "subscribe", "t", "--timeout", "100ms"];
@@ -154,6 +156,7 @@ async fn a_reader_of_the_output_that_leaves_is_no_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn logs_are_json_and_warn_of_tokens_in_the_clear() {
     let home = tempfile::tempdir().unwrap();
     let mut command = aether(home.path());
@@ -203,17 +206,24 @@ fn completions_and_version_are_printed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_log_that_nobody_reads_and_a_file_size_limit_stop_nothing() {
     let home = tempfile::tempdir().unwrap();
     let mut command = aether(home.path());
     command.args(["run", "--preset", "local", "--mesh", "unread log", "--api", "127.0.0.1:0"]);
     command.env("AETHER_LOG__FILTER", "trace").env("AETHER_LOG__FORMAT", "json");
     // The socket's buffer is full from the start.
-    let (_unread, mut log) = UnixStream::pair().unwrap();
-    log.set_nonblocking(true).unwrap();
-    while log.write(&[b'\n'; 1024]).is_ok() {}
-    log.set_nonblocking(false).unwrap();
-    let mut program = Running::start(command.stderr(OwnedFd::from(log)));
+    #[cfg(unix)]
+    let _unread = {
+        use std::os::{fd::OwnedFd, unix::net::UnixStream};
+        let (unread, mut log) = UnixStream::pair().unwrap();
+        log.set_nonblocking(true).unwrap();
+        while log.write(&[b'\n'; 1024]).is_ok() {}
+        log.set_nonblocking(false).unwrap();
+        command.stderr(OwnedFd::from(log));
+        unread
+    };
+    let mut program = Running::start(&mut command);
     let file = || ApiFile::read(&data(home.path())).ok().flatten();
     until("the API", || async { file().is_some() }).await;
     program.signal("XFSZ");

@@ -1,15 +1,15 @@
 //! `aether config`, `aether key`, and the precedence of settings.
 
-use std::{fs, os::unix::fs::PermissionsExt as _};
+use std::fs;
 
 use serde_json::Value;
 
-use crate::support::{Node, aether, failure, output, stderr, stdout};
+use crate::support::{Node, aether, assert_private, failure, output, stderr, stdout};
 
 #[test]
 fn every_setting_is_shown_with_its_origin() {
     let home = tempfile::tempdir().unwrap();
-    let file = home.path().join(".config/aether/config.toml");
+    let file = home.path().join(".config").join("aether").join("config.toml");
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::write(&file, "mesh = \"file\"\npreset = \"local\"\n").unwrap();
     let mut command = aether(home.path());
@@ -60,8 +60,7 @@ fn keys_are_made_once() {
     let home = tempfile::tempdir().unwrap();
     let made = output(aether(home.path()).args(["key", "new", "a.key", "-o", "json"]));
     let made: Value = serde_json::from_str(&stdout(&made)).unwrap();
-    let mode = fs::metadata(home.path().join("a.key")).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
+    assert_private(&home.path().join("a.key"));
     let shown = stdout(&output(aether(home.path()).args(["key", "show", "a.key"])));
     assert_eq!(shown.trim(), made["peer"].as_str().unwrap());
     failure(&output(aether(home.path()).args(["key", "new", "a.key"])), 1);

@@ -206,8 +206,8 @@ async fn a_site_is_served_by_tls() {
     assert!(metrics.contains("aether_cdn_misses_total 1"), "{metrics}");
 }
 
-#[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: trusts by SSL_CERT_FILE")]
 async fn an_origin_with_a_trusted_certificate_is_asked_by_http_2() {
     let mut tasks = JoinSet::new();
     let (url, _) = origin(&mut tasks).await;

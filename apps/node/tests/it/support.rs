@@ -16,6 +16,9 @@ use tempfile::TempDir;
 /// A generous deadline: exceeding it indicates a bug.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
+/// How the system says that a file is missing. Windows translates its words.
+pub(crate) const NOT_FOUND: &str = if cfg!(windows) { "(os error 2)" } else { "No such file" };
+
 /// Awaits a future, and panics with `what` if it exceeds the deadline.
 pub(crate) async fn within<F: Future>(what: &str, future: F) -> F::Output {
     match tokio::time::timeout(DEADLINE, future).await {
@@ -62,6 +65,10 @@ fn isolated(mut command: Command, home: &Path) -> Command {
     }
     // A node that is installed on this machine must stay out of reach.
     command.env("AETHER_SYSTEM_CONFIG", "");
+    if cfg!(windows) {
+        command.env("USERPROFILE", home).env("APPDATA", home.join(".config"));
+        command.env("LOCALAPPDATA", data_home(home));
+    }
     command.env("HOME", home).current_dir(home).stdin(Stdio::null());
     command
 }
@@ -114,9 +121,15 @@ impl Running {
     }
 
     /// Sends a signal with the `kill` tool, since the standard library only offers SIGKILL.
+    /// Windows has only `KILL`.
     pub(crate) fn signal(&self, name: &str) {
         let pid = self.0.id().to_string();
-        let sent = Command::new("kill").args(["-s", name, &pid]).status();
+        let sent = if cfg!(windows) {
+            assert_eq!(name, "KILL", "Windows has no such signal: skip this test there");
+            Command::new("taskkill").args(["/F", "/PID", &pid]).stdout(Stdio::null()).status()
+        } else {
+            Command::new("kill").args(["-s", name, &pid]).status()
+        };
         assert!(sent.expect("kill is there").success());
     }
 
@@ -253,8 +266,29 @@ impl Node {
     }
 }
 
+fn data_home(home: &Path) -> PathBuf {
+    home.join(".local").join("share")
+}
+
 pub(crate) fn data(home: &Path) -> PathBuf {
-    home.join(".local/share/aether")
+    data_home(home).join("aether")
+}
+
+/// Asserts that a file exists and, on Unix, that only its owner has access.
+#[track_caller]
+pub(crate) fn assert_private(path: &Path) {
+    let file = path.metadata().expect("the file exists");
+    assert!(file.is_file());
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&file) & 0o777, 0o600);
+}
+
+/// Sets the mode of a file or folder, on Unix.
+#[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
+pub(crate) fn set_mode(path: &Path, mode: u32) {
+    #[cfg(unix)]
+    std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode))
+        .expect("the file is ours");
 }
 
 /// Reads a stream of server-sent events until `text` has arrived, and returns all of it.

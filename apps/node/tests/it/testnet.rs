@@ -1,4 +1,4 @@
-//! `aether testnet`. `testnet/tour.sh` takes five nodes through the faults.
+//! `aether testnet`. Its command `tour` takes five nodes through the faults.
 
 use std::{net::TcpListener, process::Output};
 
@@ -33,6 +33,7 @@ impl Drop for Testnet {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn nothing_is_left_running_and_state_stays_until_reset() {
     let testnet = Testnet(TempDir::new().unwrap());
     failure(&testnet.run("kill 1"), 3);
@@ -73,6 +74,7 @@ async fn nothing_is_left_running_and_state_stays_until_reset() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: deletes a folder that is in use")]
 async fn testnets_share_no_identity_and_end_with_their_folders() {
     let mut secrets = Vec::new();
     let mut peers = Vec::new();

@@ -104,6 +104,7 @@ server edge POST
 ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_request_through_an_edge_two_services_a_store_and_a_task_is_one_trace() {
     // This is the only test that installs a sink. With a ratio of 0, the others record nothing.
     let sink = traces::install(Options::sampling(0.0)).unwrap();
@@ -141,6 +142,7 @@ async fn a_request_through_an_edge_two_services_a_store_and_a_task_is_one_trace(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_visitor_neither_forces_sampling_nor_misses_the_cache() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let origin = listener.local_addr().unwrap();
@@ -188,6 +190,7 @@ async fn push_by_nats(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn publishes_and_failures_are_spans_and_the_log_names_their_trace() {
     let collector = Collector::start().await;
     let log = "warn,aether_mesh::services=debug";
@@ -219,6 +222,7 @@ server POST /v1/topics/{name}/messages
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_failing_collector_is_named_once_and_gets_its_spans_later() {
     let collector = Collector::start().await;
     collector.received.refusal.store(503, SeqCst);

@@ -1,6 +1,6 @@
 //! Checks that scripts can trust the output and exit codes of commands that write.
 
-use std::{ffi::OsStr, io::Write as _, os::unix::ffi::OsStrExt as _, process::Stdio};
+use std::{ffi::OsString, io::Write as _, process::Stdio};
 
 use crate::support::{Node, Running, aether, failure, output, within};
 
@@ -19,6 +19,7 @@ async fn a_partial_publish_reports_where_to_resume() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_blob_that_has_not_come_is_not_reported_as_had() {
     // A server that accepts the request and never responds.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -32,9 +33,14 @@ async fn a_blob_that_has_not_come_is_not_reported_as_had() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "needs Linux or Windows: a name that isn't Unicode")]
 fn a_path_that_json_has_no_text_for_is_refused() {
     let home = tempfile::tempdir().unwrap();
-    let name = home.path().join(OsStr::from_bytes(b"caf\xe9"));
+    #[cfg(unix)]
+    let name: OsString = std::os::unix::ffi::OsStringExt::from_vec(b"caf\xe9".to_vec());
+    #[cfg(windows)]
+    let name: OsString = std::os::windows::ffi::OsStringExt::from_wide(&[0xd800]);
+    let name = home.path().join(name);
     std::fs::write(&name, "menu").unwrap();
     let mut add = aether(home.path());
     let message =

@@ -117,6 +117,9 @@ fn copy_folder(from: &Path, to: &Path) {
         let target = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
             copy_folder(&entry.path(), &target);
+        } else if entry.file_name() == "lock" {
+            // Windows can't read a file that is locked.
+            fs::write(target, "").unwrap();
         } else {
             fs::copy(entry.path(), target).unwrap();
         }

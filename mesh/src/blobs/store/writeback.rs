@@ -80,6 +80,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/null can't be synced")]
     fn a_stretch_is_synced_and_a_failure_is_never_forgotten() {
         let files = files(File::open("/dev/null").unwrap());
         Writeback::on_write(&files, SYNC_THRESHOLD - 1);

@@ -82,3 +82,10 @@ mod linux {
         }
     }
 }
+
+#[cfg(all(test, not(target_os = "linux")))]
+mod tests {
+    #[test]
+    #[ignore = "needs Linux: chooses TCP's congestion control"]
+    fn reno_is_replaced_if_the_kernel_allows_bbr() {}
+}

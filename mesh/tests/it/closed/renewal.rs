@@ -49,8 +49,9 @@ async fn a_data_folder_remembers_the_membership_and_needs_no_invite() {
     node.shutdown().await;
     drop(node);
     let path = aether_mesh::access::membership_file(folder.path());
-    let mode = std::os::unix::fs::PermissionsExt::mode(&path.metadata().unwrap().permissions());
-    assert_eq!(mode & 0o777, 0o600);
+    assert!(path.is_file());
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&path.metadata().unwrap()) & 0o777, 0o600);
 
     let node = start().spawn().await.unwrap();
     assert_eq!((node.id(), node.mesh()), (id, admin.genesis().mesh_id()));

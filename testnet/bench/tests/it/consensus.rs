@@ -47,12 +47,14 @@ async fn agree(is_encrypted: bool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn validators_agree_from_process_to_process() {
     agree(true).await;
     agree(false).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn the_audit_after_a_kill_finds_what_is_lost_and_nothing_else() {
     let start = async |data: &Path| {
         let host = Host { nodes: 1, data: Some(data.to_owned()), is_encrypted: true };

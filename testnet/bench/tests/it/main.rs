@@ -56,6 +56,7 @@ async fn flat_out(subject: Subject, transport: Transport, window: Option<usize>)
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn aether_is_measured() {
     steady(Subject::Aether, Transport::Tcp, false).await;
     steady(Subject::Aether, Transport::Quic, true).await;
@@ -63,6 +64,7 @@ async fn aether_is_measured() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn plain_gossipsub_is_measured() {
     steady(Subject::Plain, Transport::Tcp, false).await;
     steady(Subject::Plain, Transport::Quic, false).await;
@@ -79,12 +81,14 @@ async fn calls(subject: service::trial::Subject, transport: Transport) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn aether_services_are_measured() {
     calls(service::trial::Subject::Aether, Transport::Tcp).await;
     calls(service::trial::Subject::Aether, Transport::Quic).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn request_response_is_measured() {
     for is_lazy in [false, true] {
         calls(service::trial::Subject::RequestResponse { is_lazy }, Transport::Tcp).await;
@@ -100,18 +104,21 @@ async fn transfer(subject: blob::trial::Subject, transport: Transport, providers
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn blobs_are_measured() {
     transfer(blob::trial::Subject::Aether, Transport::Tcp, 1).await;
     transfer(blob::trial::Subject::Aether, Transport::Quic, 2).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 async fn bare_streams_are_measured() {
     transfer(blob::trial::Subject::Stream, Transport::Tcp, 2).await;
     transfer(blob::trial::Subject::Stream, Transport::Quic, 1).await;
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
 fn a_smoke_run_needs_no_rows_and_fails_without_its_program() {
     let folder = tempfile::tempdir().unwrap();
     let smoke = |work| {

@@ -10,6 +10,7 @@ fn chaos(arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: seeds run in namespaces")]
 fn a_failure_prints_the_law_the_history_and_how_to_repeat_it() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
@@ -22,6 +23,7 @@ fn a_failure_prints_the_law_the_history_and_how_to_repeat_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: seeds run in namespaces")]
 fn a_search_that_would_try_nothing_is_refused() {
     for arguments in [&["5..5"][..], &["x"], &["1", "--at-once=0"], &["1", "--aether=/missing"]] {
         assert_eq!(chaos(arguments).0, Some(2), "{arguments:?}");
@@ -29,6 +31,7 @@ fn a_search_that_would_try_nothing_is_refused() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: seeds run in namespaces")]
 fn a_failure_of_devices_is_repeated_with_their_flag() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
@@ -41,6 +44,7 @@ fn a_failure_of_devices_is_repeated_with_their_flag() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: seeds run in namespaces")]
 fn a_failure_of_edges_is_repeated_with_their_flag() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();

@@ -44,6 +44,7 @@ pub(crate) fn aether() -> &'static Path {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: finds processes in /proc")]
 async fn three_nodes_take_the_tour() {
     let options = Options {
         aether: aether().to_owned(),
@@ -131,7 +132,7 @@ impl Drop for LabProcess {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: finds processes in /proc")]
 fn no_node_outlives_a_lab_that_is_killed() {
     let mut lab = LabProcess::start();
     let nodes = lab.nodes();
@@ -142,17 +143,21 @@ fn no_node_outlives_a_lab_that_is_killed() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: finds processes in /proc")]
 fn a_lab_that_is_told_to_stop_stops_its_nodes_first() {
-    use rustix::process::{Pid, Signal, kill_process};
     let mut lab = LabProcess::start();
     let nodes = lab.nodes();
-    kill_process(Pid::from_child(&lab.0), Signal::TERM).unwrap();
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{Pid, Signal, kill_process};
+        kill_process(Pid::from_child(&lab.0), Signal::TERM).unwrap();
+    }
     assert_eq!(lab.0.wait().unwrap().code(), Some(128 + 15));
     assert!(!nodes.into_iter().any(is_running));
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: the parent-death signal")]
 fn invalid_options_are_reported() {
     let error = |args: &[&str]| {
         let output = Command::new(LEASH).args(args).output().unwrap();

@@ -14,6 +14,7 @@ use anyhow::Context as _;
 use hdrhistogram::Histogram;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+#[cfg(unix)]
 use rustix::{
     param::clock_ticks_per_second,
     time::{ClockId, clock_gettime},
@@ -113,6 +114,7 @@ pub fn now() -> Instant {
 }
 
 /// Returns the CPU time of this process: user plus system, over all threads.
+#[cfg(unix)]
 pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
@@ -120,11 +122,26 @@ pub fn cpu_time() -> Duration {
     Duration::new(seconds, nanos)
 }
 
+/// Returns zero: nothing is measured on Windows.
+#[cfg(windows)]
+pub fn cpu_time() -> Duration {
+    Duration::ZERO
+}
+
+/// Converts a time that `/proc` gives in clock ticks.
+pub fn from_ticks(ticks: u64) -> Duration {
+    #[cfg(unix)]
+    let per_second = clock_ticks_per_second() as f64;
+    #[cfg(windows)]
+    let per_second = 100.0;
+    Duration::from_secs_f64(ticks as f64 / per_second)
+}
+
 /// Returns the CPU time of another process, which Linux reports in ticks of about 10 ms.
 pub fn cpu_time_of(pid: u32) -> anyhow::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let ticks = ticks(&stat).context("/proc/PID/stat has no utime or stime")?;
-    Ok(Duration::from_secs_f64(ticks as f64 / clock_ticks_per_second() as f64))
+    Ok(from_ticks(ticks))
 }
 
 /// Sums fields 14 and 15 (proc(5)). Field 2 may contain spaces, but is the last in parentheses.

@@ -24,6 +24,10 @@ fn builds(selection: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
+#[cfg_attr(
+    not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")),
+    ignore = "needs Linux: .config/hakari.toml names only x86-64 with glibc"
+)]
 fn the_tests_compile_nothing_again_that_the_tour_has_built() {
     let tests = builds(&["--workspace"]);
     let tour = builds(&["--workspace", "--edges=no-dev"]);
@@ -32,6 +36,10 @@ fn the_tests_compile_nothing_again_that_the_tour_has_built() {
 }
 
 #[test]
+#[cfg_attr(
+    not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")),
+    ignore = "needs Linux: .config/hakari.toml names only x86-64 with glibc"
+)]
 fn the_tests_of_each_crate_compile_no_dependency_again() {
     let all = builds(&["--workspace"]);
     for package in workspace().packages.iter().filter(|package| !APART.contains(&&**package.name)) {

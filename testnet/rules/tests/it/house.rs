@@ -12,7 +12,8 @@ pub(crate) fn workspace() -> Metadata {
 
 fn folder(metadata: &Metadata, package: &Package) -> String {
     let folder = package.manifest_path.parent().expect("a manifest is in a folder");
-    folder.strip_prefix(&metadata.workspace_root).expect("a member is in the workspace").to_string()
+    let folder = folder.strip_prefix(&metadata.workspace_root);
+    folder.expect("a member is in the workspace").as_str().replace('\\', "/")
 }
 
 /// Returns a package's layer. A package may depend only on strictly lower layers.

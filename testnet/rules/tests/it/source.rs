@@ -125,7 +125,8 @@ fn impurities(path: &Path, text: &str) -> Vec<String> {
 /// Finds code that is short at the reader's cost: one `let` for several values, tuple constants,
 /// and closures whose argument has no name.
 fn packing(path: &Path, text: &str) -> Vec<String> {
-    if !UNPACKED.iter().any(|folder| path.to_string_lossy().contains(folder)) {
+    let path = path.to_string_lossy().replace('\\', "/");
+    if !UNPACKED.iter().any(|folder| path.contains(folder)) {
         return Vec::new();
     }
     let lines: Vec<&str> = text.lines().map(str::trim).collect();

@@ -16,6 +16,7 @@ fn shell(job: &Fixture, line: &str) -> std::process::Output {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn a_job_equals_the_pipe_of_its_commands() {
     let map = r#"awk '{ print $1 "\t1" }'"#;
     let sum = r#"cat >in && sort -c in &&
@@ -37,6 +38,7 @@ fn a_job_equals_the_pipe_of_its_commands() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn a_command_gets_a_regular_file_its_own_folder_and_few_variables() {
     let mut job = mapping("./show").file("a", "x");
     let script = "#!/bin/sh\ntest -f /dev/stdin && echo $(ls -A) $HOME $LC_ALL $WRAPPED";
@@ -47,6 +49,7 @@ fn a_command_gets_a_regular_file_its_own_folder_and_few_variables() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn each_run_gets_one_header() {
     let mut job = mapping("echo $(cat)")
         .file("a.csv", "Title\nk,v\n1,2\n3,4")
@@ -59,6 +62,7 @@ fn each_run_gets_one_header() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn a_map_can_know_its_file() {
     let mut job = mapping("echo $mapreduce_map_input_file $(cat)").file("a", "1").file("b", "2");
     assert_eq!(job.text(), "a 1\nb 2\n");
@@ -72,6 +76,7 @@ fn a_map_can_know_its_file() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn statuses_decide_and_a_missing_program_is_permanent() {
     assert!(!mapping("false | cat").file("a", "x").fails_with("status 1").is_permanent);
     mapping("kill -9 $$").file("a", "x").fails_with("killed");
@@ -88,6 +93,7 @@ fn statuses_decide_and_a_missing_program_is_permanent() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn the_line_in_a_failure_repeats_it() {
     let mut job = mapping("./fail 'it is'")
         .file("it's a.csv", "\u{feff}Title\nk,v\n1,2\n3,4")
@@ -109,6 +115,7 @@ fn the_line_in_a_failure_repeats_it() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn stderr_and_its_counters_are_bounded() {
     let job =
         mapping("{ printf 'reporter:counter:g,%s,2\n' {1..50} 1; seq 20000; printf end; } >&2");
@@ -119,6 +126,7 @@ fn stderr_and_its_counters_are_bounded() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn cancelling_kills_all_processes_of_a_command() {
     let job = mapping("sleep 600 >../../fifo & wait").file("a", "x");
     assert!(shell(&job, "mkfifo fifo").status.success());

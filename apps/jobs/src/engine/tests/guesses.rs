@@ -82,8 +82,8 @@ fn quotes_in_tsv_swallow_no_rows() {
     }
 }
 
-#[cfg(unix)]
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 fn a_command_counts_the_same_rows_under_any_name_and_split() {
     for (text, command) in [("k\tv\na\t1\nb\t2\n", "tail -n +2 | wc -l"), ("0,0\n1,2\n", "wc -l")] {
         for (ending, size) in [".csv", ".tsv", ""].into_iter().flat_map(|end| [(end, 1), (end, 99)])

@@ -75,12 +75,14 @@ fn the_number_of_splits_is_limited() {
     job.fails_with("raise --split-size");
 }
 
-#[cfg(unix)]
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: symbolic links")]
 fn folders_are_listed_by_name_without_hidden_files_and_loops() {
     let job = Fixture::new(Map::Lines, None).file("c", "").file("a", "").file(".hidden", "");
     fs::create_dir(job.path("b")).unwrap();
+    #[cfg(unix)]
     std::os::unix::fs::symlink("..", job.path("b/loop")).unwrap();
+    #[cfg(unix)]
     std::os::unix::fs::symlink("../a", job.path("b/link")).unwrap();
     let found = find_files(&[job.path(""), job.path(".hidden")]).unwrap();
     let paths: Vec<_> = found.into_iter().map(|file| file.path).collect();

@@ -12,6 +12,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
+    #[cfg_attr(windows, ignore = "needs Unix: runs cat")]
     fn lines_are_sorted_by_bytes_whatever_the_memory(
         mut lines in vec("(a{8}|a{254}|a{300})?[\0\t\ra\u{ff}]{0,3}", 1..100),
         memory in 500..5000_u64,
@@ -74,6 +75,7 @@ fn spills_change_neither_folds_nor_counters() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: runs cat")]
 fn what_exceeds_the_memory_goes_to_the_disk() {
     for (map, reduce) in [
         (Map::Words, folds("count")),

@@ -92,7 +92,8 @@ impl ApiFile {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
+    #[cfg(unix)]
+    use std::os::unix::fs::MetadataExt as _;
 
     use super::*;
 
@@ -107,8 +108,8 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let mine = file();
         mine.write(data.path()).unwrap();
-        let mode = std::fs::metadata(ApiFile::path(data.path())).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
+        #[cfg(unix)]
+        assert_eq!(ApiFile::path(data.path()).metadata().unwrap().mode() & 0o777, 0o600);
         let other = ApiFile { pid: 2, ..mine.clone() };
         other.remove(data.path());
         assert_eq!(ApiFile::read(data.path()).unwrap(), Some(mine.clone()));

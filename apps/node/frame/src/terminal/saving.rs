@@ -22,6 +22,13 @@ pub fn save_as(given: &Path, readers: Readers) -> io::Result<AtomicFile> {
     }
 }
 
+#[cfg(all(test, windows))]
+mod tests {
+    #[test]
+    #[ignore = "needs Unix: sockets, symbolic links and file modes"]
+    fn special_files_and_links_are_not_replaced() {}
+}
+
 #[cfg(all(test, unix))]
 mod tests {
     use std::{

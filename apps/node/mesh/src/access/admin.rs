@@ -216,7 +216,8 @@ fn write_genesis(folder: &Path, genesis: &Genesis) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
+    #[cfg(unix)]
+    use std::os::unix::fs::MetadataExt as _;
 
     use super::*;
 
@@ -227,8 +228,8 @@ mod tests {
         let spare = home.path().join("spare");
         let founded = Admin::found(&folder, &spare, "m", &[]).unwrap();
         for folder in [&folder, &spare] {
-            let mode = fs::metadata(Admin::key_file(folder)).unwrap().permissions().mode();
-            assert_eq!(mode & 0o777, 0o600);
+            #[cfg(unix)]
+            assert_eq!(fs::metadata(Admin::key_file(folder)).unwrap().mode() & 0o777, 0o600);
             let read = Admin::open(folder, home.path()).unwrap();
             assert_eq!(read.genesis, founded.genesis);
             assert!(read.issuer().unwrap().is_root());

@@ -66,6 +66,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_mesh_outlives_holidays_thefts_and_dead_disks() {
     let (home, safe) = (machine(), tempfile::tempdir().unwrap());
     let new = output(aether(home.path()).args(["mesh", "new", "years"]));

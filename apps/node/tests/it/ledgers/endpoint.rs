@@ -113,6 +113,7 @@ fn every_route_that_reads_is_listed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_follower_that_has_missed_blocks_answers_as_of_them() {
     let (one, two) = Node::pair("one endpoint").await;
     let ticket = found(&one);

@@ -82,6 +82,7 @@ fn csv_total(node: &Node, who: &str) -> i128 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_club_keeps_its_money_though_machines_are_lost_and_a_backup_is_brought_back() {
     let first = Node::start(MESH, &[]).await;
     let status = first.client.status().await.unwrap();

@@ -53,6 +53,7 @@ async fn connect(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn every_listener_shows_a_renewed_certificate_and_keeps_the_old_over_a_bad_one() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let (certificate, key) = old.issue("localhost");
@@ -98,6 +99,7 @@ async fn every_listener_shows_a_renewed_certificate_without_a_signal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn client_authorities_are_reloaded_and_only_probes_need_no_certificate() {
     let [server, old, new] = ["server", "old", "new"].map(Authority::new);
     let (certificate, key) = server.issue("localhost");

@@ -35,10 +35,14 @@ async fn write_much(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 6,000 connections at once")]
 async fn idle_clients_at_every_listener_stop_no_write() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+        let limit = getrlimit(Resource::Nofile);
+        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
+    }
     let node = start(LOW_LIMIT, "").await;
     create_store_and_broker(&node);
     let mut producer = greet(&node, "beanstalkd").await.unwrap();
@@ -75,6 +79,7 @@ async fn idle_clients_at_every_listener_stop_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: ulimit")]
 async fn a_full_listener_refuses_in_its_own_words_and_leaves_room_at_the_others() {
     let node = start(LOW_LIMIT, "").await;
     node.until_logged("the limit of open files is low").await;
@@ -99,6 +104,7 @@ async fn a_full_listener_refuses_in_its_own_words_and_leaves_room_at_the_others(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: ulimit")]
 async fn the_requests_of_one_connection_to_the_edge_count_against_the_limit() {
     let silent_origin = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let settings = format!("cdn.origin = 'http://{}'", silent_origin.local_addr().unwrap());

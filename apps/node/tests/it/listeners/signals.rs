@@ -2,15 +2,13 @@
 
 use std::{fs, time::Duration};
 
-use tokio::{
-    io::BufReader,
-    net::{TcpListener, UnixDatagram},
-};
+use tokio::{io::BufReader, net::TcpListener};
 
 use super::{ALL_LISTENERS, CONFIG, Connection, create_store_and_broker, greet, start};
 use crate::support::{Node, Running, aether_after, until, within};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_hangup_reloads_what_it_can_and_names_the_rest() {
     for setup in [":", "trap '' HUP"] {
         let access_log = "cdn.access_log = 'access.log'\n";
@@ -34,6 +32,7 @@ async fn a_hangup_reloads_what_it_can_and_names_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_worker_under_nohup_outlives_a_hangup() {
     let node = start(":", "").await;
     create_store_and_broker(&node);
@@ -63,6 +62,7 @@ async fn visit(node: &Node, origin: &TcpListener, head: &str) -> (Connection, Co
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_stop_finishes_requests_and_ends_streams_and_idle_connections() {
     let origin = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let settings = format!("cdn.origin = 'http://{}'", origin.local_addr().unwrap());
@@ -102,20 +102,24 @@ async fn a_stop_finishes_requests_and_ends_streams_and_idle_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn systemd_is_told_of_readiness_and_of_a_stop() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("notify");
-    let systemd = UnixDatagram::bind(&path).unwrap();
-    let node = start(&format!("export NOTIFY_SOCKET='{}'", path.display()), "").await;
-    let told = async |expected: &str| {
-        let mut state = Vec::with_capacity(64);
-        within(expected, systemd.recv_buf(&mut state)).await.unwrap();
-        assert_eq!(state, expected.as_bytes());
-    };
-    told("READY=1").await;
-    node.program.signal("HUP");
-    told("RELOADING=1").await;
-    told("READY=1").await;
-    node.program.signal("TERM");
-    told("STOPPING=1").await;
+    #[cfg(unix)]
+    {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("notify");
+        let systemd = tokio::net::UnixDatagram::bind(&path).unwrap();
+        let node = start(&format!("export NOTIFY_SOCKET='{}'", path.display()), "").await;
+        let told = async |expected: &str| {
+            let mut state = Vec::with_capacity(64);
+            within(expected, systemd.recv_buf(&mut state)).await.unwrap();
+            assert_eq!(state, expected.as_bytes());
+        };
+        told("READY=1").await;
+        node.program.signal("HUP");
+        told("RELOADING=1").await;
+        told("READY=1").await;
+        node.program.signal("TERM");
+        told("STOPPING=1").await;
+    }
 }

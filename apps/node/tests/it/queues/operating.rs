@@ -112,6 +112,7 @@ async fn streams_are_read_limited_purged_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn without_a_majority_lists_are_stale_and_only_writes_are_in_doubt() {
     let node = Node::start("queue-stale", &[]).await;
     let other = Node::start("queue-stale", &[]).await;

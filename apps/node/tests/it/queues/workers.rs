@@ -36,6 +36,10 @@ fn read(path: PathBuf) -> String {
 }
 
 fn is_alive(pid: &str) -> bool {
+    if !cfg!(target_os = "linux") {
+        let state = Command::new("ps").args(["-o", "stat=", "-p", pid]).output().expect("ps runs");
+        return state.stdout.trim_ascii().first().is_some_and(|state| *state != b'Z');
+    }
     let status = read(format!("/proc/{pid}/status").into());
     !status.is_empty() && !status.contains("(zombie)")
 }
@@ -80,6 +84,7 @@ impl Worker {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and signals")]
 async fn a_program_and_its_children_die_with_their_worker() {
     let node = broker("worker-killed").await;
     ok(&node, &["push", "jobs", ""]);
@@ -92,6 +97,7 @@ async fn a_program_and_its_children_die_with_their_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and signals")]
 async fn a_background_child_does_not_hold_up_its_task_and_outlives_only_a_success() {
     let node = broker("worker-background").await;
     ok(&node, &["configure", "jobs", "--max-attempts", "1"]);
@@ -108,6 +114,7 @@ async fn a_background_child_does_not_hold_up_its_task_and_outlives_only_a_succes
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and signals")]
 async fn a_second_signal_gives_the_task_back_and_a_third_exits() {
     let node = broker("worker-signals").await;
     ok(&node, &["push", "jobs", ""]);
@@ -134,6 +141,7 @@ async fn a_second_signal_gives_the_task_back_and_a_third_exits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and signals")]
 async fn a_program_that_is_terminated_along_with_its_worker_costs_no_attempt() {
     let node = broker("worker-systemd").await;
     ok(&node, &["push", "jobs", ""]);
@@ -147,6 +155,7 @@ async fn a_program_that_is_terminated_along_with_its_worker_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and signals")]
 async fn a_cancelled_or_overdue_program_is_stopped() {
     let node = broker("worker-stops").await;
     ok(&node, &["configure", "jobs", "--lease", "6s", "--max-attempts", "1"]);
@@ -169,6 +178,7 @@ async fn a_cancelled_or_overdue_program_is_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and signals")]
 async fn a_program_knows_its_task_and_its_stderr_is_logged() {
     let node = broker("worker-environment").await;
     let script = "printf 'one\\ntwo' >&2; echo ${TASK_ID-none} ${TASK_KIND-none} ${TASK_KEY-none}";
@@ -185,6 +195,7 @@ async fn a_program_knows_its_task_and_its_stderr_is_logged() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: file modes")]
 fn a_program_that_cannot_run_is_noticed_before_any_task() {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join("plain.sh"), "").unwrap();
@@ -196,6 +207,7 @@ fn a_program_that_cannot_run_is_noticed_before_any_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and signals")]
 async fn a_worker_waits_for_its_node_and_follows_it_to_another_port() {
     let Node { mut program, home, .. } = broker("worker-restart").await;
     program.signal("TERM");

@@ -11,7 +11,7 @@ use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, KeyP
 use tempfile::TempDir;
 
 use super::{elsewhere, own_certificate, token};
-use crate::support::{DEADLINE, Node, aether, failure, http, output, stderr, within};
+use crate::support::{DEADLINE, NOT_FOUND, Node, aether, failure, http, output, stderr, within};
 
 /// A certificate authority, with a folder for the files that it issues.
 pub(crate) struct Authority {
@@ -54,6 +54,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn the_nodes_own_certificate_is_trusted_through_its_files() {
     let flags = ["--api-tls", "--api-auth", "token"];
     let node = Node::start("own", &flags).await;
@@ -186,8 +187,8 @@ fn what_can_not_be_secured_is_refused_at_the_start() {
     fs::write(&junk, "-----BEGIN CERTIFICATE-----\nA\n-----END CERTIFICATE-----\n").unwrap();
     let nowhere = home.path().join("nowhere");
     for (certificate, key, of, words) in [
-        (&nowhere, &key, "api.certificate", "No such file"),
-        (&certificate, &nowhere, "api.key", "No such file"),
+        (&nowhere, &key, "api.certificate", NOT_FOUND),
+        (&certificate, &nowhere, "api.key", NOT_FOUND),
         (&key, &key, "api.", "BEGIN CERTIFICATE"),
         (&certificate, &certificate, "api.", "private key"),
         (&junk, &key, "api.certificate", "PEM"),

@@ -1,6 +1,6 @@
 //! API tokens: their permissions and lifetimes.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, process::Stdio};
+use std::{fs, process::Stdio};
 
 use aether_node::{ApiFile, Client, ClientError, ClientOptions, api::Problem};
 use reqwest::{Method, Response, header};
@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::{elsewhere, token};
 use crate::support::{
-    Node, Running, aether, data, failure, http, output, stderr, stdout, until, within,
+    Node, Running, aether, assert_private, data, failure, http, output, stderr, stdout, until,
+    within,
 };
 
 const ROLES: [&str; 3] = ["reader", "writer", "admin"];
@@ -126,8 +127,7 @@ async fn a_wrong_token_is_distinguished_from_none_and_never_repeated() {
 async fn commands_of_the_same_user_need_no_flag_and_others_a_token() {
     let node = Node::start("flags", &["--api-auth", "token"]).await;
     assert!(output(&mut node.aether(&["status"])).status.success());
-    let mode = fs::metadata(node.data().join("api.json")).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
+    assert_private(&node.data().join("api.json"));
     let (url, reader) = (node.client.url(), token(node.home.path(), "reader"));
     let message = failure(&elsewhere(&["status", "--api", url]), 1);
     assert!(message.contains("--token") && message.contains("aether api token"), "{message}");
@@ -265,6 +265,7 @@ async fn an_invite_to_the_mesh_is_good_at_its_nodes_until_it_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn secrets_are_not_logged_nor_shown() {
     let home = tempfile::tempdir().unwrap();
     let log = home.path().join("log");

@@ -59,6 +59,7 @@ async fn authority(tasks: &mut JoinSet<std::io::Result<()>>) -> (String, Orders)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn advice_and_retry_after_are_followed_also_over_a_restart() {
     let mut tasks = JoinSet::new();
     let (url, orders) = authority(&mut tasks).await;

@@ -39,6 +39,7 @@ async fn get(node: &Node, host: &str, path: &str) -> reqwest::Response {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn only_a_changed_setting_changes_the_origin() {
     let source = |node: &Node| run(node, &["cdn", "status"]).lines().nth(1).unwrap().to_owned();
     let first = start("origins", "cdn.origin = 'http://127.0.0.1:1'").await;
@@ -57,6 +58,7 @@ async fn only_a_changed_setting_changes_the_origin() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_hangup_changes_origins_and_hosts() {
     let mut tasks = JoinSet::new();
     let (url, _) = origin(&mut tasks).await;
@@ -75,6 +77,7 @@ async fn a_hangup_changes_origins_and_hosts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn an_edge_is_unready_and_serves_on_while_it_drains_or_lingers() {
     let mut tasks = JoinSet::new();
     let (url, _) = origin(&mut tasks).await;
@@ -95,6 +98,7 @@ async fn an_edge_is_unready_and_serves_on_while_it_drains_or_lingers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_partner_follows_the_rules_and_starts_while_the_site_is_away() {
     let mut tasks = JoinSet::new();
     let (url, _) = origin(&mut tasks).await;

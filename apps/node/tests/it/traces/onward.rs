@@ -25,6 +25,7 @@ async fn events(mut stream: reqwest::Response, count: usize) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_sampled_trace_continues_to_a_subscriber_on_another_node() {
     let collector = Collector::start().await;
     let mut publisher = start("a traced topic", &collector, "sample = 0", &[]).await;
@@ -53,6 +54,7 @@ server POST /v1/topics/{name}/messages
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: a shell and its tools")]
 async fn workers_get_the_context_of_their_task_and_no_other() {
     let node = Node::start("traced workers", &[]).await;
     run(&node, &["queue", "create", "--members", "1"]);

@@ -189,9 +189,11 @@ fn an_export_that_lacks_a_file_leaves_nothing() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: symbolic links")]
 fn links_and_devices_are_refused() {
     let (place, (_folder, store)) = (tempfile::tempdir().unwrap(), fresh());
     make_folder(place.path());
+    #[cfg(unix)]
     std::os::unix::fs::symlink("/etc", place.path().join("sub/link")).unwrap();
     for path in [place.path().to_owned(), place.path().join("sub/link"), "/dev/null".into()] {
         let error = store.add_path(&path, &mut |_| {}).unwrap_err();
@@ -200,6 +202,7 @@ fn links_and_devices_are_refused() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: symbolic links")]
 fn an_export_goes_through_no_link_in_its_way() {
     let (place, (_folder, store)) = (tempfile::tempdir().unwrap(), fresh());
     make_folder(&place.path().join("in"));
@@ -208,9 +211,11 @@ fn an_export_goes_through_no_link_in_its_way() {
     fs::create_dir(&outside).unwrap();
     let out = place.path().join("out");
     fs::create_dir(&out).unwrap();
+    #[cfg(unix)]
     std::os::unix::fs::symlink(&outside, out.join("sub")).unwrap();
     assert!(store.export_folder(&added.id(), &out, &mut |_| {}).is_err());
     let link = place.path().join("link");
+    #[cfg(unix)]
     std::os::unix::fs::symlink(&outside, &link).unwrap();
     assert!(store.export_folder(&added.id(), &link, &mut |_| {}).is_err());
     assert_eq!(names(&outside), [""; 0]);

@@ -1,8 +1,9 @@
 use std::{
     io::{BufRead as _, BufReader},
-    os::unix::fs::FileExt as _,
     process::{Command, Stdio},
 };
+
+use aether_store::files::FileExt as _;
 
 use super::*;
 

@@ -1,4 +1,4 @@
-use std::os::unix::fs::FileExt as _;
+use aether_store::files::FileExt as _;
 
 use super::*;
 
@@ -122,6 +122,7 @@ fn a_file_that_was_taken_away_is_reported() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
 fn a_full_disk_loses_nothing() {
     let size = 9 * GROUP;
     let (from, id, content) = provider(size, 6);

@@ -1,3 +1,4 @@
+#[cfg(unix)]
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
@@ -93,10 +94,12 @@ fn a_temporary_store_goes_away() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs Unix: file modes")]
 fn a_folder_is_its_owners() {
     let parent = tempfile::tempdir().unwrap();
     let path = parent.path().join("a/b");
     let _store = open(&path);
+    #[cfg(unix)]
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
 }
 

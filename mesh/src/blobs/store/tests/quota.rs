@@ -186,7 +186,8 @@ fn the_order_of_eviction_survives_a_restart() {
         drop(store);
         // Set the modification times: blob 1 is the most recently used, then 3, 5, 4, 2 and 0.
         for (age, at) in [(9, 0), (1, 1), (8, 2), (2, 3), (7, 4), (3, 5)] {
-            let file = fs::File::open(blob_file(folder.path(), &ids[at], "")).unwrap();
+            let path = blob_file(folder.path(), &ids[at], "");
+            let file = fs::File::options().write(true).open(path).unwrap();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(1_000_000 - age)).unwrap();
         }
         // A lower quota evicts at once.

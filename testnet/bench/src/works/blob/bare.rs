@@ -134,6 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
     fn the_file_arrives_intact() {
         let sample = Trial::new(3 * BLOCK as u64, 1).sample().unwrap();
         assert!(sample.is_intact);

@@ -16,6 +16,7 @@ use aether_cdn::{EdgeCache, OriginHost, Upstream};
 use anyhow::{Context as _, ensure};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+#[cfg(unix)]
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -116,6 +117,7 @@ struct Server(Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
+        #[cfg(unix)]
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
         let _ = self.0.wait();
     }

@@ -98,8 +98,7 @@ fn now() -> Instant {
 
 /// Returns the CPU time of this process, in seconds.
 fn cpu() -> f64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+    peer_sample::cpu_time().as_secs_f64()
 }
 
 /// Measures the median time to write and sync 4 KiB, with four threads doing so concurrently.

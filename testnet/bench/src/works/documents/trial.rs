@@ -431,6 +431,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: measures by /proc")]
     async fn what_is_measured_ends_with_the_right_text() {
         use Subject::{Apply, ApplyAutomerge, Type, TypeAutomerge};
         for subject in [Apply, ApplyAutomerge, Type, TypeAutomerge] {

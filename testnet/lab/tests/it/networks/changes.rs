@@ -24,6 +24,7 @@ fn silence(begun: Instant, read: &[Instant], paths: &[Instant]) -> Duration {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn two_homes_go_on_talking_when_their_networks_change() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -116,6 +117,7 @@ fn a_peer_that_vanished_is_soon_no_longer_connected() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_node_tells_no_address_that_it_has_no_more() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -136,6 +138,7 @@ fn a_node_tells_no_address_that_it_has_no_more() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_laptop_with_a_new_address_gives_up_its_tcp_connections_without_waiting_for_pings() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -201,6 +204,7 @@ fn hole_punching_is_tried_again_after_a_passing_fault() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn two_nodes_of_one_machine_meet_again_after_both_were_restarted() {
     // Use a separate host, so that no other test takes the nodes' ports during the restart.
     let Some(mut world) = world() else { return };

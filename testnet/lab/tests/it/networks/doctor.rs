@@ -45,6 +45,7 @@ fn finding<'a>(diagnosis: &'a Value, about: &str) -> &'a Value {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -82,6 +83,7 @@ fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_doctor_looks_around_where_no_node_runs() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();

@@ -43,6 +43,7 @@ fn serve(host: &Host, address: &str, folder: &Path, edges: &[&str]) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn each_visitor_gets_a_near_edge_that_is_alive() {
     let Some(mut world) = world() else { return };
     let (center, resolver) = world.public().unwrap();

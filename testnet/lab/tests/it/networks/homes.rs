@@ -56,6 +56,7 @@ fn at_home(world: &mut World, folder: &Path, seed: &str, name: &str, nat: Nat) -
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn homes_soon_have_direct_links_and_do_all_by_them() {
     let mut longest = Duration::ZERO;
     let pairs = full(20, 1);
@@ -82,6 +83,7 @@ fn homes_soon_have_direct_links_and_do_all_by_them() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn homes_that_nobody_gets_through_to_do_all_by_a_relay() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -104,6 +106,7 @@ fn configured(host: &Host, folder: &Path, name: &str, settings: &str) -> Node {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn two_homes_meet_by_a_ticket_at_the_relay_of_another_mesh() {
     for nat in [Nat::Symmetric, Nat::PortKeeping].into_iter().take(full(2, 1)) {
         let Some(mut world) = world() else { return };
@@ -124,6 +127,7 @@ fn two_homes_meet_by_a_ticket_at_the_relay_of_another_mesh() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_job_shuffles_between_homes_by_a_relay() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -157,6 +161,7 @@ fn forwarded(world: &mut World, host: &Host, port: u16, folder: &Path, seed: &st
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn forwarded_ports_give_direct_links_from_outside_and_behind_one_router() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();

@@ -65,6 +65,7 @@ fn inject_faults(world: &mut World, nodes: &mut [Node], folder: &Path, args: &[&
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn an_office_behind_one_address_is_not_punished_for_it() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -86,6 +87,7 @@ fn an_office_behind_one_address_is_not_punished_for_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn nodes_on_one_network_find_each_other_without_an_address() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -115,6 +117,7 @@ fn three_sites_that_began_with_one_address_survive_what_strikes_a_fifth() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_site_with_too_many_hosts_is_refused() {
     let Some(mut world) = world() else { return };
     assert!(world.site(&[], 251).is_err_and(|error| error.to_string().contains("250 hosts")));

@@ -25,6 +25,7 @@ fn check_exchange(folder: &Path, [one, other]: [&Node; 2]) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_firewall_that_lets_only_https_out_is_enough() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -73,6 +74,7 @@ fn a_public_host_that_nobody_dials_stays_public() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn hosts_without_a_kind_of_address_in_common_talk_by_one_that_has_both() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -90,6 +92,7 @@ fn hosts_without_a_kind_of_address_in_common_talk_by_one_that_has_both() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_home_behind_two_routers_has_direct_links() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -104,6 +107,7 @@ fn a_home_behind_two_routers_has_direct_links() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_first_node_in_a_cloud_serves_homes_though_it_has_hundreds_of_private_addresses() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -120,6 +124,7 @@ fn a_first_node_in_a_cloud_serves_homes_though_it_has_hundreds_of_private_addres
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: network namespaces")]
 fn a_host_without_ipv6_and_without_a_name_server_runs_a_node() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
