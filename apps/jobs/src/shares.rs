@@ -79,7 +79,9 @@ impl Selection {
     }
 
     fn selects(&self, relative: &str) -> bool {
-        self.positions(relative).contains(&self.components.len())
+        // Windows takes these for a folder or a stream, which the pattern wouldn't see.
+        let is_plain = !(cfg!(windows) && relative.contains(['\\', ':']));
+        is_plain && self.positions(relative).contains(&self.components.len())
     }
 
     fn resolve(&self, relative: &str) -> io::Result<PathBuf> {
@@ -176,6 +178,12 @@ mod tests {
         assert_eq!(names(top, "logs/**/*.log"), ["logs/a.log", "logs/old/c.log"]);
         assert_eq!(names(top, "logs/old/"), ["logs/old/c.log"]);
         assert_eq!(names(top, "logs/.env"), ["logs/.env"]);
+    }
+
+    #[test]
+    fn backslashes_lead_to_no_hidden_file() {
+        let top = tree();
+        assert!(select(top.path(), "logs").locate(r"logs/old\..\.env").is_err());
     }
 
     #[test]
