@@ -1,4 +1,5 @@
-//! People, their devices and keepers, and invites. `docs/private-design.md` has the design.
+//! People, their devices and keepers, and invites. `docs/reference/private-design.md` has the
+//! design.
 //!
 //! | file | job |
 //! |---|---|

@@ -1,4 +1,4 @@
-# See docs/install-kubernetes.md.
+# See docs/operations/kubernetes.md.
 
 image:
   # No image is published. This is the name in the archive that deploy/image/build.sh writes.
@@ -14,8 +14,9 @@ founders: 3
 # The number of pods, at least `founders`. Default: `founders`.
 replicas: null
 
-# The nodes' settings, by section: see docs/settings.md. A listener that isn't on loopback gets a
-# port in a Service. The chart sets the nodes' names, members, secret, seeds and metrics port.
+# The nodes' settings, by section: see docs/reference/settings.md. A listener that isn't on loopback
+# gets a port in a Service. The chart sets the nodes' names, members, secret, seeds and metrics
+# port.
 settings:
   cluster:
     stores: [default]

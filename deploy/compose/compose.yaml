@@ -1,5 +1,5 @@
 # Three nodes with a key-value store, which etcd's clients reach at localhost:2379, 2380 and 2381.
-# See docs/install-containers.md. Before the first start:
+# See docs/operations/containers.md. Before the first start:
 #
 #   mkdir -m 700 secrets && openssl rand -hex 16 > secrets/cluster && chmod 644 secrets/cluster
 name: aether

@@ -1,4 +1,4 @@
-# A configuration for Prometheus to start from: see docs/metrics.md.
+# A configuration for Prometheus to start from: see docs/reference/metrics.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -9,8 +9,8 @@ source "$(dirname "$0")/common.sh"
 # block LANGUAGE PAGE: prints the page's first block of code in that language.
 block() { awk -v start="^\`\`\`$1" 'is_in && /^```/ { exit } is_in; $0 ~ start { is_in = 1 }' "$root/$2"; }
 
-diff <(block toml README.md) <(block toml docs/getting-started.md) ||
-    fail "README.md and docs/getting-started.md give different dependencies"
+diff <(block toml README.md) <(block toml docs/start/first-program.md) ||
+    fail "README.md and docs/start/first-program.md give different dependencies"
 ln -s "$root" "$scratch/aether"
 cd "$scratch"
 cargo new --quiet --vcs none --name readme hello

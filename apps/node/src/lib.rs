@@ -29,8 +29,8 @@
 //! # Source layout
 //!
 //! This crate wires the program together, and gives its public items their paths. The features are
-//! in the crates beside it, which `docs/architecture.md` lists. A module imports only from the
-//! modules in the rows above it.
+//! in the crates beside it, which `docs/contributing/architecture.md` lists. A module imports only
+//! from the modules in the rows above it.
 //!
 //! | module | job |
 //! |---|---|

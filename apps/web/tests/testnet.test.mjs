@@ -55,7 +55,7 @@ async function picture(page, name, height = 760) {
 
 /** Returns a function that does what the next blocks of the guide say. */
 function reader(t, { dir, nodes }) {
-  const guide = readFileSync(join(root, "docs/first-dapp.md"), "utf8");
+  const guide = readFileSync(join(root, "docs/start/first-dapp.md"), "utf8");
   const blocks = [...guide.matchAll(/(?:Save this as `(\S+)`:\n\n)?```(\w+)\n(.*?)```/gs)];
   const PATH = `${dirname(program)}:${process.env.PATH}`;
   const env = { PATH, HOME: folder(), AETHER_TESTNET: dir, AETHER_DATA: nodes[0].data };

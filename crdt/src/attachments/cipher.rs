@@ -1,5 +1,5 @@
 //! The encryption of a private space's files, in chunks that can be read on their own.
-//! `docs/private-design.md` has the format.
+//! `docs/reference/private-design.md` has the format.
 
 use std::{fmt, ops::Range};
 

@@ -1,6 +1,6 @@
 //! A ledger of titles, in two versions, with its nodes and its users: `cargo run --bin titles`.
 //!
-//! `docs/own-ledger.md` leads through it.
+//! `docs/guides/own-ledger.md` leads through it.
 
 mod node;
 #[cfg(test)]

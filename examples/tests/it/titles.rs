@@ -1,4 +1,4 @@
-//! The way of `docs/own-ledger.md`, from the first key to version 2.
+//! The way of `docs/guides/own-ledger.md`, from the first key to version 2.
 
 use std::{
     fs,
@@ -86,7 +86,7 @@ fn the_code_in_the_guide_is_that_of_the_example() {
     let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/titles")).unwrap();
     let source: String =
         files.map(|file| words(&fs::read_to_string(file.unwrap().path()).unwrap())).collect();
-    let blocks = include_str!("../../../docs/own-ledger.md").split("```");
+    let blocks = include_str!("../../../docs/guides/own-ledger.md").split("```");
     let code: Vec<_> = blocks.filter_map(|block| block.strip_prefix("rust,ignore")).collect();
     assert!(!code.is_empty());
     for paragraph in code.iter().flat_map(|block| block.split("\n\n")) {

@@ -71,16 +71,16 @@ fn the_reference_of_commands_is_current() {
     lines
         .extend(entries(&help(home.path(), &["status"]), "Options:").iter().map(|flag| item(flag)));
     describe(home.path(), &[], "", &mut lines);
-    assert_golden("../../../../docs/commands.md", &lines);
+    assert_golden("../../../../docs/reference/commands.md", &lines);
 }
 
 #[test]
 fn the_reference_of_settings_is_current() {
     let home = tempfile::tempdir().unwrap();
     let intro = "`aether config default` prints this file, and `aether config show` the values in \
-                 force. See [configuration](operating.md#configuration).";
+                 force. See [configuration](../operations/operating.md#configuration).";
     let mut lines = ["# Settings", "", MADE, "", intro, "", "```toml"].map(str::to_owned).to_vec();
     let file = stdout(&output(aether(home.path()).args(["config", "default"])));
     lines.extend(file.lines().chain(["```"]).map(str::to_owned));
-    assert_golden("../../../../docs/settings.md", &lines);
+    assert_golden("../../../../docs/reference/settings.md", &lines);
 }

@@ -1,4 +1,4 @@
-"""Types the examples of the manual's pages. docs/testing.md describes their notation."""
+"""Types the examples of the manual. docs/contributing/testing.md describes their notation."""
 
 import argparse
 import glob
@@ -17,13 +17,15 @@ ROOT = HERE.parents[3]
 
 BLOCK = re.compile(
     r"(?P<before>[^\n]*)\n\n?```(?P<language>\w+)[^\n]*\n(?P<text>.*?)```"
-    r"(?:\n\n```text\n(?P<output>.*?)```)?",
+    r"(?:\n\n```text\n(?P<output>.*?)```)?"
+    r"(?P<patterns>(?:\n<!-- expect .*?-->)*)",
     re.DOTALL,
 )
+EXPECT = re.compile(r"<!-- expect (\d+):(.*?)-->", re.DOTALL)
 SERVER = re.compile(r"aether (run|cdn run|evm dev|testnet up(?!.*--detach))\b")
 PROJECT = re.compile(r"(?:[A-Z_]+=\S+ )*(?:cargo |(?P<script>(?:\./)?(?:testnet|\.ci)/\S+))")
 SAVED = re.compile(r"Save this as `([\w.]+)`:$")
-TESTNET = re.compile(r"\[testnet\]\(testnet\.md\)[^.]*:\n\n```")
+TESTNET = re.compile(r"\[testnet\]\([\w./]*testnet\.md\)[^.]*:\n\n```")
 
 # The number of turns in which each page that needs a testnet is typed once.
 TURNS = 8
@@ -47,6 +49,17 @@ def commands(block):
         return [(line, None) for line in text.splitlines() if line.strip()]
     parts = re.split(r"^\$ ", text, flags=re.MULTILINE)[1:]
     return [tuple(part.split("\n", 1)) for part in parts]
+
+
+def with_patterns(block: re.Match[str]) -> list[tuple[str, str | None]]:
+    """Like `commands`, but a hidden pattern takes the place of an output that varies."""
+    steps = commands(block)
+    for number, wanted in EXPECT.findall(block["patterns"]):
+        command, shown = steps[int(number) - 1]
+        if not fnmatchcase("".join(shown.split()), pattern(wanted)):
+            sys.exit(f"the output shown for `{command}` doesn't match its pattern{wanted}")
+        steps[int(number) - 1] = command, wanted
+    return steps
 
 
 def check_syntax(command):
@@ -80,7 +93,7 @@ def script(page):
             lines.append(f"cat >{saved[1]} <<'END'\n{block['text']}END")
         if block["language"] not in ("sh", "console", "python"):
             continue
-        steps = commands(block)
+        steps = with_patterns(block)
         if block["before"].startswith("<!-- not typed: "):
             if block["language"] != "python":
                 lines += [check_syntax(command) for command, _ in steps]
@@ -95,7 +108,7 @@ def script(page):
     return lines, expected
 
 
-def type_page(path):
+def type_page(path, show):
     """Returns what went wrong on a page, if anything."""
     lines, expected = script(path.read_text())
     with tempfile.TemporaryDirectory() as scratch:
@@ -114,6 +127,9 @@ def type_page(path):
             text=True,
             check=False,
         )
+        if show:
+            for name in filter(lambda name: Path(scratch, name).exists(), expected):
+                print(f"--- {path.name}, {name}\n{Path(scratch, name).read_text()}", end="")
         if ran.returncode != 0:
             return f"exit status {ran.returncode}\n{ran.stderr[-3000:]}"
         for name, wanted in expected.items():
@@ -134,14 +150,16 @@ def pages_of_turn(pages: list[Path], turn: int) -> list[Path]:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turn", type=int)
+    parser.add_argument("--show", action="store_true", help="print what the examples print")
     parser.add_argument("pages", type=Path, nargs="*")
     arguments = parser.parse_args()
-    pages = arguments.pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
+    pages = arguments.pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
     if arguments.turn is not None:
         pages = pages_of_turn(pages, arguments.turn)
     failures = 0
     with ThreadPoolExecutor(2) as pool:
-        for page, problem in zip(pages, pool.map(type_page, pages), strict=True):
+        problems = pool.map(lambda page: type_page(page, arguments.show), pages)
+        for page, problem in zip(pages, problems, strict=True):
             print(f"{page.name}: {problem or 'ok'}", flush=True)
             failures += problem is not None
     sys.exit(failures > 0)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Types the examples of the README and docs/ against a testnet: run.sh [--turn N] [PAGE...]
+# Types the examples of the README and docs/ against a testnet: run.sh [--turn N] [--show] [PAGE...]
 #
 # Starting a testnet is most of a page's time. With --turn, the README and the pages that need none
 # are typed, and every eighth of the others.

@@ -47,7 +47,8 @@ for target in "${targets[@]}"; do
     curl -fsS --noproxy '*' -H 'Accept: text/plain' "$target/metrics" >"$scratch/metrics.txt"
     promtool check metrics <"$scratch/metrics.txt" || fail "promtool rejects the metrics of $target"
     while read -r family; do
-        grep -qF "| \`$family\` |" "$root/docs/metrics.md" || fail "add $family to list/families.toml"
+        grep -qF "| \`$family\` |" "$root/docs/reference/metrics.md" ||
+            fail "add $family to list/families.toml"
     done < <(sed -n 's/^# TYPE \(aether_[^ ]*\).*/\1/p' "$scratch/metrics.txt")
 done
 

@@ -1,4 +1,4 @@
-"""The cryptography of docs/private-design.md. A `seed` is an Ed25519 secret key."""
+"""The cryptography of docs/reference/private-design.md. A `seed` is an Ed25519 secret key."""
 
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Every key, nonce and key record is what docs/private-design.md derives."""
+"""Every key, nonce and key record is what docs/reference/private-design.md derives."""
 
 import pytest
 

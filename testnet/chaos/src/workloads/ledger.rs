@@ -1,6 +1,6 @@
 //! A ledger. A write pays a coin to an address that ends with its number.
 //!
-//! Transactions are made as `docs/payments.md` describes them.
+//! Transactions are made as `docs/guides/payments.md` describes them.
 
 use std::{
     collections::BTreeSet,

@@ -5,12 +5,18 @@ use std::{fs, path::Path};
 use crate::house::root;
 
 /// Returns each page's path, relative to the workspace root, and its text.
-fn pages(root: &Path) -> Vec<(String, String)> {
+pub(crate) fn pages(root: &Path) -> Vec<(String, String)> {
     let mut names = vec!["README.md".to_owned()];
-    for entry in fs::read_dir(root.join("docs")).expect("docs can be read") {
-        let entry = entry.expect("docs can be read");
-        if entry.path().extension().is_some_and(|extension| extension == "md") {
-            names.push(format!("docs/{}", entry.file_name().display()));
+    let mut folders = vec!["docs".to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(root.join(&folder)).expect("docs can be read") {
+            let entry = entry.expect("docs can be read");
+            let name = format!("{folder}/{}", entry.file_name().display());
+            if entry.path().is_dir() {
+                folders.push(name);
+            } else if name.ends_with(".md") {
+                names.push(name);
+            }
         }
     }
     let read = |name: &str| fs::read_to_string(root.join(name)).expect("a page can be read");

@@ -53,11 +53,11 @@ fn lock_files_have_the_version_of_the_workspace() {
 #[test]
 fn the_manual_installs_the_version_of_the_workspace() {
     let mut count = 0;
-    for page in fs::read_dir(root().join("docs")).unwrap().map(Result::unwrap) {
-        let name = page.file_name().into_string().unwrap();
-        if name.starts_with("install") || name == "web-package.md" {
-            for found in versions(&fs::read_to_string(page.path()).unwrap()) {
-                assert_eq!(found, VERSION, "docs/{name}");
+    let installing = ["install", "containers", "debian", "kubernetes", "web-package"];
+    for (name, text) in crate::links::pages(&root()) {
+        if installing.iter().any(|part| name.contains(part)) {
+            for found in versions(&text) {
+                assert_eq!(found, VERSION, "{name}");
                 count += 1;
             }
         }

@@ -1,7 +1,8 @@
 //! The list of all metrics, and the charts of the last hour.
 //!
-//! The files in `list/` are also the source of the tables in `docs/metrics.md`, and of the alert
-//! rules and the Grafana dashboard in `deploy/monitoring`: see `tests/it/metrics/generated.rs`.
+//! The files in `list/` are also the source of the tables in `docs/reference/metrics.md`, and of
+//! the alert rules and the Grafana dashboard in `deploy/monitoring`: see
+//! `tests/it/metrics/generated.rs`.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,5 @@
-//! Tests every cell of the role table in `docs/closed-mesh.md` against real nodes, row by row.
+//! Tests every cell of the role table in `docs/operations/closed-mesh.md` against real nodes, row
+//! by row.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -24,7 +25,7 @@ use crate::support::{
     Node, Running, aether, data, events_until, http, output, stderr, stdout, until, within,
 };
 
-const DOCS: &str = include_str!("../../../../../docs/closed-mesh.md");
+const DOCS: &str = include_str!("../../../../../docs/operations/closed-mesh.md");
 const MESH: &str = "roles";
 const PROTOCOLS: [&str; 4] = ["nats", "etcd", "faktory", "beanstalkd"];
 const STREAM: &str = r#"{"name":"s","subjects":["s"]}"#;

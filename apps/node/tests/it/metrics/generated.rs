@@ -182,7 +182,7 @@ fn the_manual_has_the_tables_of_the_list() {
                 &format!("| `{}` | {} | {labels} | {} |\n", family.name, family.kind, family.help);
         }
     }
-    assert_made("docs/metrics.md", |old| {
+    assert_made("docs/reference/metrics.md", |old| {
         let written = old.split(&marker).next().unwrap_or_default();
         format!("{written}{marker}{text}")
     });

@@ -1,4 +1,5 @@
-//! The cryptography of private spaces. `docs/private-design.md` has the formats and the reasons.
+//! The cryptography of private spaces. `docs/reference/private-design.md` has the formats and the
+//! reasons.
 //!
 //! Nothing here draws entropy, so a machine that is restored from a snapshot can't repeat any.
 

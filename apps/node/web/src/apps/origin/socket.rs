@@ -1,8 +1,8 @@
 //! A page's WebSocket: numbered calls of the API's routes, and their event streams.
 //!
-//! docs/web-package.md has the messages. The node keeps nothing for a socket that has closed: the
-//! page resumes each watch from its last cursor. The socket ends when its session changes, so no
-//! watch outlives a grant.
+//! docs/reference/web-package.md has the messages. The node keeps nothing for a socket that has
+//! closed: the page resumes each watch from its last cursor. The socket ends when its session
+//! changes, so no watch outlives a grant.
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 
