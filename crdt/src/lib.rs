@@ -4,14 +4,14 @@
 //! full replica, writes without coordination, and receives others' writes as soon as it connects to
 //! a node that has them.
 //!
-//! ```no_run
+//! ```
 //! # #[cfg(feature = "net")]
 //! # mod doctest {
 //! use aether_crdt::Spaces;
 //! use aether_mesh::{Node, Preset};
 //!
 //! # pub async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::builder(Preset::Local).data("alice").spawn().await?;
+//! let node = Node::builder(Preset::Local).mesh("crdt-example").spawn().await?;
 //! let spaces = Spaces::open(&node).await?;
 //! let space = spaces.create("guests").await?;
 //! println!("join with {}", space.ticket().await?);
@@ -22,6 +22,8 @@
 //! # Ok(())
 //! # }
 //! # }
+//! # #[cfg(feature = "net")]
+//! # tokio::runtime::Runtime::new().unwrap().block_on(doctest::main()).unwrap();
 //! ```
 //!
 //! In reading order:

@@ -1,5 +1,35 @@
 //! A standards-compliant HTTP cache, to embed in a program or to run at the edge.
 //!
+//! ```
+//! use std::sync::atomic::{AtomicU32, Ordering};
+//!
+//! use aether_cdn::EdgeCache;
+//! use axum::{Router, body::{Body, to_bytes}, http::Request, response::IntoResponse, routing::get};
+//! use tower_service::Service;
+//!
+//! async fn report() -> impl IntoResponse {
+//!     static RUNS: AtomicU32 = AtomicU32::new(1);
+//!     let run = RUNS.fetch_add(1, Ordering::Relaxed);
+//!     ([("cache-control", "public, max-age=60")], format!("report {run}"))
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let cache = EdgeCache::default();
+//!     let mut app: Router = Router::new().route("/report", get(report)).layer(cache.layer());
+//!
+//!     // The handler runs once, and the cache answers the other two requests.
+//!     for _ in 0..3 {
+//!         let request = Request::get("/report").header("host", "localhost").body(Body::empty())?;
+//!         let response = app.call(request).await?;
+//!         assert_eq!(to_bytes(response.into_body(), 1024).await?, "report 1");
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The same cache can be a reverse proxy for another server:
+//!
 //! ```no_run
 //! use std::time::Duration;
 //!

@@ -3,25 +3,30 @@
 //! Contracts run in revm under the rules of Osaka. Blocks, transactions and receipts are
 //! Ethereum's, and so is the JSON-RPC interface. A block is final as soon as it exists.
 //!
-//! ```no_run
+//! ```
 //! use aether_consensus::{Charter, Memberships, Options};
-//! use aether_evm::{Chain, ChainConfig, Rpc, Server, U256, dev};
+//! use aether_evm::{Chain, ChainConfig, Rpc, U256, dev};
 //! use aether_mesh::{Node, Preset};
+//! use serde_json::{Value, json};
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::spawn(Preset::Local).await?;
-//! let mut config = ChainConfig::new(31_337).with_rules(2);
-//! config.accounts.insert(dev::Key::test(0).address(), U256::from(10_u128.pow(21)));
-//! let mut charter = Charter::new("shop", 1);
-//! charter.application = config.encode();
-//! let founded = Memberships::open(&node).await?.found(&charter).await?;
-//! let genesis = founded.genesis.as_ref().ok_or("a group of one starts at once")?;
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let node = Node::builder(Preset::Local).mesh("evm-example").spawn().await?;
+//!     let alice = dev::Key::test(0).address();
+//!     let mut config = ChainConfig::new(31_337).with_rules(2);
+//!     config.accounts.insert(alice, U256::from(255_u64));
+//!     let mut charter = Charter::new("shop", 1);
+//!     charter.application = config.encode();
+//!     let founded = Memberships::open(&node).await?.found(&charter).await?;
+//!     let genesis = founded.genesis.as_ref().ok_or("a group of one starts at once")?;
 //!
-//! let chain = Chain::open(&node, genesis, Options::default()).await?;
-//! let socket = tokio::net::TcpListener::bind("127.0.0.1:8545").await?;
-//! Server::single(Rpc::new(chain)).run_until(socket, std::future::pending()).await;
-//! # Ok(())
-//! # }
+//!     // `Server::single(rpc).run_until(socket, stop)` would serve this to wallets.
+//!     let rpc = Rpc::new(Chain::open(&node, genesis, Options::default()).await?);
+//!     let call = json!({ "id": 1, "method": "eth_getBalance", "params": [alice, "latest"] });
+//!     let answer: Value = serde_json::from_str(&rpc.handle(call.to_string().as_bytes()).await)?;
+//!     assert_eq!(answer["result"], "0xff");
+//!     Ok(())
+//! }
 //! ```
 //!
 //! In reading order: [`ChainConfig`] describes a chain, [`Machine`] executes it, [`Chain`] is a

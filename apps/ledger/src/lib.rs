@@ -1,5 +1,38 @@
 //! A library for building ledgers.
 //!
+//! This program writes a registry of names, and tries it on a chain in memory:
+//!
+//! ```
+//! use aether_ledger::{Address, Application, Host, Sandbox};
+//!
+//! #[derive(Debug, thiserror::Error)]
+//! #[error("the name is taken")]
+//! struct Taken;
+//!
+//! struct Names;
+//!
+//! impl Application for Names {
+//!     type Call = String;
+//!     type Error = Taken;
+//!
+//!     fn execute(&self, name: String, host: &mut Host<'_>) -> Result<(), Taken> {
+//!         if host.read::<Address>(name.as_bytes()).is_some() {
+//!             return Err(Taken);
+//!         }
+//!         let owner = *host.sender();
+//!         host.write(name.as_bytes(), &owner);
+//!         Ok(())
+//!     }
+//! }
+//!
+//! let mut chain = Sandbox::new(Names, [100, 100]);
+//! let alice = chain.key(0);
+//! let bob = chain.key(1);
+//! assert!(chain.call(&alice, &"mill".to_owned()).is_ok());
+//! assert!(chain.call(&bob, &"mill".to_owned()).is_err());
+//! assert_eq!(chain.read::<Address>(b"mill"), Some(chain.address(0)));
+//! ```
+//!
 //! A [`Ledger`] is the state machine of a [`Group`](aether_consensus::Group). Accounts sign
 //! [`Transaction`]s, the validators agree on their order, and each member executes them with an
 //! [`Application`] that you write. The library provides single-key and multisig accounts, nonces,

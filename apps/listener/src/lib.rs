@@ -1,6 +1,32 @@
 //! The TCP listener behind all of Aether's client-facing servers, including the HTTP API. It
 //! accepts connections and hands each to a protocol handler.
 //!
+//! ```
+//! use aether_listener::Listener;
+//! use tokio::{
+//!     io::{AsyncReadExt, AsyncWriteExt},
+//!     net::{TcpListener, TcpStream},
+//! };
+//!
+//! #[tokio::main]
+//! async fn main() -> std::io::Result<()> {
+//!     let socket = TcpListener::bind("127.0.0.1:0").await?;
+//!     let mut client = TcpStream::connect(socket.local_addr()?).await?;
+//!
+//!     // This server stops when its one client has read the greeting.
+//!     let mut greeting = String::new();
+//!     let stop = async { drop(client.read_to_string(&mut greeting).await) };
+//!     let listener = Listener::new("greeter", socket).refusal("busy\n");
+//!     let serving = listener.serve(stop, |mut stream, accepted| async move {
+//!         accepted.set_established();
+//!         stream.write_all(b"hello\n").await
+//!     });
+//!     serving.await;
+//!     assert_eq!(greeting, "hello\n");
+//!     Ok(())
+//! }
+//! ```
+//!
 //! - **Clients can't exhaust file descriptors.** All listeners of a process share one [`budget`],
 //!   which leaves a reserve for storage and peers, and a share for each listener. When the budget
 //!   is used up, a new client replaces one that has sent no request yet, or is refused immediately.
@@ -13,27 +39,6 @@
 //! In reading order: [`Listener`] accepts; [`Accepted`] is a protocol's handle for one connection;
 //! `http`, with the feature of that name, has shared code for HTTP servers; `tls`, with the feature
 //! `certificates`, loads and reloads certificates.
-//!
-//! ```no_run
-//! use aether_listener::Listener;
-//! use tokio::{io::copy, net::TcpListener};
-//!
-//! # async fn example() -> std::io::Result<()> {
-//! let listener = Listener::new("echo", TcpListener::bind("127.0.0.1:7000").await?);
-//! let stop = async { drop(tokio::signal::ctrl_c().await) };
-//! let serving = listener.refusal("busy\n").serve(stop, |mut stream, accepted| async move {
-//!     stream.readable().await.ok()?;
-//!     accepted.set_established();
-//!     let (mut reader, mut writer) = stream.split();
-//!     tokio::select! {
-//!         copied = copy(&mut reader, &mut writer) => copied.ok(),
-//!         () = accepted.stopping() => None,
-//!     }
-//! });
-//! serving.await;
-//! # Ok(())
-//! # }
-//! ```
 
 mod accepted;
 pub mod budget;

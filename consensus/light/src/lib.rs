@@ -1,5 +1,30 @@
 //! Consensus proofs, and a light client that verifies them from bytes alone.
 //!
+//! Every proof rests on a certificate. With four validators, a certificate needs three signatures:
+//!
+//! ```
+//! use aether_core::{Hash, SecretKey};
+//! use aether_light::{Certificate, Choice, GroupId, Strict, Validator, Validators, Vote};
+//!
+//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let group = GroupId::from_hash(Hash::from_bytes([0; 32]));
+//!     let keys = [1, 2, 3, 4].map(|seed| SecretKey::from_bytes([seed; 32]));
+//!     let validators = keys.iter().map(|key| Validator { key: key.public(), stake: 1 });
+//!     let set = Validators::new(validators)?;
+//!
+//!     let vote = Vote { epoch: 0, view: 1, choice: Choice::Finalize(Hash::from_bytes([7; 32])) };
+//!     let sign = |key: &SecretKey| {
+//!         let index = set.index(&key.public()).expect("the key is a validator's");
+//!         (index, key.sign(&vote.digest(&group)))
+//!     };
+//!     let by_three = Certificate::new(vote, keys[..3].iter().map(sign));
+//!     assert!(by_three.verify(&group, &set, &Strict).is_ok());
+//!     let by_two = Certificate::new(vote, keys[..2].iter().map(sign));
+//!     assert!(by_two.verify(&group, &set, &Strict).is_err());
+//!     Ok(())
+//! }
+//! ```
+//!
 //! The crate needs no node, task or clock, so it fits into a wallet or a web page. It guarantees
 //! that a client that starts from the correct [`Genesis`] and follows a chain of headers and
 //! certificates accepts only blocks that the group's validators finalized, provided that Byzantine

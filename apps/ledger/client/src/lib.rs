@@ -4,6 +4,27 @@
 //! *gateways* that it talks to, which are `aether_ledger::Gateway`s or nodes of the `aether`
 //! program: every row and receipt that it returns has been proved.
 //!
+//! Signing needs no connection, and a signature is valid on one ledger only:
+//!
+//! ```
+//! use aether_core::Hash;
+//! use aether_ledger_client::{GroupId, Signers, Transaction, generate_key};
+//!
+//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let ledger = GroupId::from_hash(Hash::from_bytes([1; 32]));
+//!     let key = generate_key();
+//!     let mut transaction = Transaction::new(&ledger, Signers::one(key.public()), 0, &"hello")?;
+//!     transaction.sign(&ledger, &key)?;
+//!
+//!     let received = Transaction::decode(&transaction.encode())?;
+//!     assert!(received.verify(&ledger).is_ok());
+//!     assert!(received.verify(&GroupId::from_hash(Hash::from_bytes([2; 32]))).is_err());
+//!     Ok(())
+//! }
+//! ```
+//!
+//! With a running ledger, a wallet finds the nonce and the fee, signs and submits:
+//!
 //! ```no_run
 //! use aether_ledger_client::{Client, ClientError, SecretKey};
 //!
