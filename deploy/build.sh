@@ -4,14 +4,18 @@
 #   deploy/build.sh [OPTION...] [PART...]
 #
 #   PART            program, tarball, deb, wheel, npm, image or chart; all unless named
-#   --arch ARCH     compile only for amd64 or for arm64
-#   --program FILE  package this program, and compile nothing; once for each architecture
+#   --system NAME   compile only for linux, for windows (amd64) or for macos (arm64)
+#   --arch ARCH     compile only for amd64 or for arm64; without --system, only for Linux
+#   --profile NAME  Cargo's profile; dist unless named
+#   --program FILE  package this program, and compile nothing; once for each system and architecture
 #   --out FOLDER    target/packages unless named
 #   --fast          compress lightly
 #
-# Needs cargo, git, binutils and Python 3.11 with venv; dpkg-deb for `deb`; for `image`, what
-# image/build.sh names. It installs its other tools in target/tools: Zig by pip, and by micromamba
-# Helm and, where rustup has none, ARM's standard library.
+# `deb` and `image` are only for Linux. For Windows, `tarball` is a zip file.
+#
+# Needs Linux with cargo, git, binutils and Python 3.11 with venv; dpkg-deb for `deb`; for `image`,
+# what image/build.sh names; for Windows, Debian's MinGW. It installs its other tools in
+# target/tools: Zig by pip, and by micromamba Helm and the standard libraries that rustup lacks.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -20,13 +24,22 @@ deploy=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=${deploy%/*}
 tools=$root/target/tools
 
-declare -A cpus=([amd64]=x86_64 [arm64]=aarch64)
+# Windows is first, so that a missing MinGW is reported before anything is compiled.
+all_platforms=(windows-amd64 macos-arm64 linux-amd64 linux-arm64)
+declare -A targets=(
+    [linux-amd64]=x86_64-unknown-linux-gnu
+    [linux-arm64]=aarch64-unknown-linux-gnu
+    [macos-arm64]=aarch64-apple-darwin
+    [windows-amd64]=x86_64-pc-windows-gnu
+)
 all_parts=(program tarball deb wheel npm image chart)
 # The packages never claim an older glibc than this, which the compiled program is linked against.
 oldest_glibc=2.17
 
 fail() { echo "build: $*" >&2; exit 2; }
 
+# shellcheck source=deploy/tools.sh
+source "$deploy/tools.sh"
 # shellcheck source=deploy/compile.sh
 source "$deploy/compile.sh"
 # shellcheck source=deploy/debian/package.sh
@@ -34,13 +47,34 @@ source "$deploy/debian/package.sh"
 # shellcheck source=deploy/npm/package.sh
 source "$deploy/npm/package.sh"
 
-arch_of() {
-    case $(readelf --file-header "$1" 2>/dev/null) in
-        *X86-64*) echo amd64 ;;
-        *AArch64*) echo arm64 ;;
-        *) fail "$1 is not a Linux program for x86-64 or 64-bit ARM" ;;
-    esac
+# Sets the variables by which the other functions know the platform: choose PLATFORM
+choose() {
+    platform=$1
+    system=${platform%-*}
+    arch=${platform#*-}
+    target=${targets[$platform]}
+    cpu=${target%%-*}
+    exe=
+    [[ $system != windows ]] || exe=.exe
 }
+
+# Succeeds if one of these parts is made from the chosen platform's program.
+has_any() {
+    local part
+    for part; do
+        [[ $part == chart || ($part == @(deb|image) && $system != linux) ]] || return 0
+    done
+    return 1
+}
+
+platform_of() {
+    python3 "$deploy/identify.py" "$1" | cut -d ' ' -f 1 ||
+        fail "$1 is not a Linux program for x86-64 or 64-bit ARM, a Windows program for x86-64," \
+            "or a macOS program for Apple silicon"
+}
+
+# Prints the version of macOS that a program needs.
+macos_of() { python3 "$deploy/identify.py" "$1" | cut -d ' ' -f 2; }
 
 # Prints the version of glibc that a program needs.
 glibc_of() {
@@ -54,13 +88,22 @@ pack() {
         --mtime="@$SOURCE_DATE_EPOCH" "${1##*/}" | gzip -n "-$level" >"$2"
 }
 
+# The same for a zip file.
+pack_zip() {
+    find "$1" -exec touch --date "@$SOURCE_DATE_EPOCH" {} +
+    TZ=UTC python3 -m zipfile --create "$2" "$1"
+}
+
 # Copies our licences and those of the program's dependencies into a folder.
 add_licences() {
-    local list=$scratch/licences-$arch
-    [[ -e $list ]] || python3 "$deploy/licences.py" "${cpus[$arch]}-unknown-linux-gnu" >"$list"
+    local list=$scratch/licences-$platform
+    [[ -e $list ]] || python3 "$deploy/licences.py" "$target" >"$list"
     install -D -m 644 "$list" "$1/THIRD-PARTY-LICENSES"
     install -m 644 "$root"/LICENSE-{APACHE,MIT} "$1"
 }
+
+# Copies the page that says how far the program for Windows or macOS was tested into a folder.
+add_readme() { [[ $system == linux ]] || install -m 644 "$deploy/$system/README.md" "$1"; }
 
 # Lays out the program with its man pages and completions, as under /usr.
 add_program() {
@@ -76,20 +119,34 @@ add_program() {
 }
 
 # Each make_PART works in the empty folder $stage, and writes its files to $made.
-make_program() { install -m 755 "$program" "$made/aether-$version-linux-$arch"; }
+make_program() { install -m 755 "$program" "$made/aether-$version-$platform$exe"; }
 
 make_tarball() {
-    local name=aether-$version-linux-$arch
-    add_program "$stage/$name"
-    add_licences "$stage/$name/share/doc/aether"
-    pack "$stage/$name" "$made/$name.tar.gz"
+    local name=aether-$version-$platform
+    local folder=$stage/$name documents=$stage/$name/share/doc/aether
+    case $system in
+        linux) add_program "$folder" ;;
+        macos) install -D -m 755 "$program" "$folder/bin/aether" ;;
+        windows) install -D -m 755 "$program" "$folder/aether.exe"; documents=$folder ;;
+    esac
+    add_licences "$documents"
+    add_readme "$documents"
+    case $system in
+        windows) pack_zip "$folder" "$made/$name.zip" ;;
+        *) pack "$folder" "$made/$name.tar.gz" ;;
+    esac
 }
 
 make_wheel() {
+    local tag readme=(--readme "$deploy/$system/README.md")
+    case $system in
+        linux) tag=manylinux_${glibc/./_}_$cpu; readme=() ;;
+        macos) tag=macosx_$(macos_of "$program")_0_$arch ;;
+        windows) tag=win_$arch ;;
+    esac
     add_licences "$stage"
     python3 "$deploy/python/build_wheel.py" --program "$program" --licences "$stage" \
-        --version "$version" --platform "manylinux_${glibc/./_}_${cpus[$arch]}" \
-        --level "$level" --out "$made"
+        --version "$version" --platform "$tag" "${readme[@]}" --level "$level" --out "$made"
 }
 
 make_image() {
@@ -121,21 +178,30 @@ build() {
 }
 
 declare -A programs=()
+systems=()
 arches=()
+profile=
 parts=()
 out=$root/target/packages
 level=9
 while (($#)); do
-    [[ $1 != --@(arch|program|out) || -n ${2:-} ]] || fail "$1 needs a value"
+    [[ $1 != --@(system|arch|profile|program|out) || -n ${2:-} ]] || fail "$1 needs a value"
     case $1 in
+        --system)
+            [[ $2 == @(linux|windows|macos) ]] ||
+                fail "unknown system $2: use linux, windows or macos"
+            systems+=("$2")
+            shift ;;
         --arch)
             [[ $2 == @(amd64|arm64) ]] || fail "unknown architecture $2: use amd64 or arm64"
             arches+=("$2")
             shift ;;
+        --profile) profile=$2; shift ;;
         --program)
-            arch=$(arch_of "$2")
-            [[ ! -v programs[$arch] ]] || fail "$2 is the second program for $arch: give one"
-            programs[$arch]=$(realpath "$2")
+            platform=$(platform_of "$2")
+            [[ ! -v programs[$platform] ]] ||
+                fail "$2 is the second program for $platform: give one"
+            programs[$platform]=$(realpath "$2")
             shift ;;
         --out) out=$(realpath -m "$2"); shift ;;
         --fast) level=1 ;;
@@ -148,6 +214,20 @@ while (($#)); do
 done
 ((${#parts[@]})) || parts=("${all_parts[@]}")
 ((${#programs[@]} == 0 || ${#arches[@]} == 0)) || fail "give --arch or --program, not both"
+((${#programs[@]} == 0 || ${#systems[@]} == 0)) || fail "give --system or --program, not both"
+((${#programs[@]} == 0 || ${#profile} == 0)) || fail "give --profile or --program, not both"
+((${#arches[@]} == 0 || ${#systems[@]})) || systems=(linux)
+profile=${profile:-dist}
+
+platforms=()
+for candidate in "${all_platforms[@]}"; do
+    choose "$candidate"
+    [[ ${#programs[@]} == 0 || -v programs[$platform] ]] || continue
+    [[ ${systems[*]:-$system} == *$system* && ${arches[*]:-$arch} == *$arch* ]] || continue
+    if has_any "${parts[@]}"; then platforms+=("$platform"); fi
+done
+[[ ${#platforms[@]} != 0 || ${parts[*]} == chart ]] ||
+    fail "nothing to make: windows is only for amd64, macos for arm64, deb and image for linux"
 
 cd "$root"
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
@@ -159,24 +239,23 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 mkdir -p "$out"
 
-if ((${#programs[@]} == 0)) && [[ ${parts[*]} != chart ]]; then
-    ((${#arches[@]})) || arches=("${!cpus[@]}")
-    for arch in "${arches[@]}"; do programs[$arch]=$(compile "${cpus[$arch]}"); done
-fi
-
 native=
-for arch in "${!programs[@]}"; do
-    [[ ${cpus[$arch]} == "$(uname -m)" ]] || continue
-    native=${programs[$arch]}
+for platform in "${platforms[@]}"; do
+    choose "$platform"
+    [[ -v programs[$platform] ]] || programs[$platform]=$(compile)
+    [[ $system == linux && $cpu == "$(uname -m)" ]] || continue
+    native=${programs[$platform]}
     said=$("$native" --version)
     [[ "$said " == "aether $version "* ]] || fail "$native is \"$said\", not aether $version"
 done
 
 for part in "${parts[@]}"; do
     [[ $part != chart ]] || { build chart; continue; }
-    for arch in "${!programs[@]}"; do
-        program=${programs[$arch]}
-        glibc=$(glibc_of "$program")
+    for platform in "${platforms[@]}"; do
+        choose "$platform"
+        has_any "$part" || continue
+        program=${programs[$platform]}
+        [[ $system != linux ]] || glibc=$(glibc_of "$program")
         build "$part"
     done
 done

@@ -15,8 +15,11 @@ fail() { echo "cross: $*" >&2; exit 2; }
 # shellcheck source=deploy/tools.sh
 source "$deploy/tools.sh"
 
+# Once the second Rust is installed it stays in use, or everything would be compiled anew.
+needs_conda_rust() { [[ -e $tools/rust-1.96/installed ]] || ! has_std "$1"; }
+
 use_conda_rust() {
-    PATH=$(conda_tools rust-1.94 rust=1.94 rust-src=1.94 rust-std-aarch64-apple-darwin):$PATH
+    PATH=$(conda_tools rust-1.96 rust=1.96 rust-src=1.96 rust-std-aarch64-apple-darwin):$PATH
 }
 
 install_mingw() {
@@ -31,8 +34,8 @@ install_mingw() {
 windows() {
     local target=x86_64-pc-windows-gnu options=()
     hash x86_64-w64-mingw32-gcc nasm 2>/dev/null || install_mingw
-    if ! has_std "$target"; then
-        # conda-forge has none for this target either, so it is compiled from its source.
+    if needs_conda_rust "$target"; then
+        # conda-forge has no standard library for this target, so it is compiled from its source.
         use_conda_rust
         export RUSTC_BOOTSTRAP=1
         options=(-Zbuild-std)
@@ -41,11 +44,18 @@ windows() {
     exec cargo "$1" "${options[@]}" --target "$target" "${@:2}"
 }
 
+# Zig compiles the C, and LLVM's linker links. Programs that Zig linked have been reported to abort
+# where a panic should unwind, which nothing on Linux would reveal.
 macos() {
-    local target=aarch64-apple-darwin
-    has_std "$target" || use_conda_rust
-    PATH=$(zig_tools):$PATH
-    exec cargo-zigbuild "$1" --target "$target" "${@:2}"
+    local target=aarch64-apple-darwin zig
+    if needs_conda_rust "$target"; then use_conda_rust; fi
+    zig=$(zig_tools)
+    zig=$(echo "${zig%/bin}"/lib/*/site-packages/ziglang)
+    export PATH=$zig:$PATH SDKROOT=$tools/MacOSX.sdk MACOSX_DEPLOYMENT_TARGET=12.0
+    export CC_aarch64_apple_darwin=$deploy/macos/cc.sh AR_aarch64_apple_darwin="zig ar"
+    export CARGO_TARGET_AARCH64_APPLE_DARWIN_LINKER=rust-lld
+    python3 "$deploy/macos/stubs.py" "$zig/lib/libc/darwin/libSystem.tbd" "$SDKROOT"
+    exec cargo "$1" --target "$target" "${@:2}"
 }
 
 [[ $# -ge 2 && $1 == @(windows|macos) ]] ||

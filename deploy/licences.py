@@ -12,6 +12,7 @@ LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORE
 SOURCE_SUFFIXES = {".c", ".h", ".py", ".rs", ".sh", ".yml"}
 # These ask for no notice in a copy.
 NO_NOTICE = {"0BSD", "CC0-1.0"}
+MINGW_NOTICES = Path("/usr/share/doc/mingw-w64-common/copyright")
 HEADING = """\
 The aether program contains the following work of others. The numbers in brackets refer to the
 licence texts after the list. The source of each crate is at https://crates.io/crates/NAME/VERSION.
@@ -79,6 +80,13 @@ def other_works() -> list[Work]:
     return works
 
 
+def mingw_runtime() -> Work:
+    """Returns the part of the C library that MinGW links into a program for Windows."""
+    if not MINGW_NOTICES.exists():
+        sys.exit(f"{MINGW_NOTICES} not found: install Debian's package mingw-w64-common")
+    return Work("MinGW-w64's runtime", "see its text", [], None, [read(MINGW_NOTICES)])
+
+
 def substitute_texts(work: Work, works: list[Work]) -> list[str]:
     """Returns the texts for a work that names its licence, but was published without the file."""
     for other in works:
@@ -97,7 +105,10 @@ def substitute_texts(work: Work, works: list[Work]) -> list[str]:
 
 
 def main() -> None:
-    works = crates(sys.argv[1]) + other_works()
+    target = sys.argv[1]
+    works = crates(target) + other_works()
+    if target.endswith("windows-gnu"):
+        works.append(mingw_runtime())
     numbers: dict[str, int] = {}
     print(HEADING)
     for work in works:

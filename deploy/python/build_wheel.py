@@ -36,6 +36,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", type=Path, required=True)
     parser.add_argument("--licences", type=Path, required=True, help="a folder of licence files")
+    parser.add_argument("--readme", type=Path, help="the description, in Markdown")
     parser.add_argument("--version", required=True)
     parser.add_argument("--platform", required=True, help="such as manylinux_2_17_x86_64")
     parser.add_argument("--level", type=int, required=True, help="of compression, 1 to 9")
@@ -44,13 +45,17 @@ def main() -> None:
 
     name = f"aether_node-{arguments.version}"
     tag = f"py3-none-{arguments.platform}"
-    script = f"{name}.data/scripts/aether"
+    suffix = ".exe" if arguments.platform.startswith("win") else ""
+    script = f"{name}.data/scripts/aether{suffix}"
     info = f"{name}.dist-info"
     files: dict[str, bytes] = {script: arguments.program.read_bytes()}
     metadata = METADATA.format(version=arguments.version)
     for licence in sorted(arguments.licences.iterdir()):
         files[f"{info}/licenses/{licence.name}"] = licence.read_bytes()
         metadata += f"License-File: {licence.name}\n"
+    if arguments.readme:
+        metadata += "Description-Content-Type: text/markdown\n\n"
+        metadata += arguments.readme.read_text(encoding="utf-8")
     files[f"{info}/METADATA"] = metadata.encode()
     files[f"{info}/WHEEL"] = WHEEL.format(tag=tag).encode()
     record = "".join(record_line(path, content) for path, content in files.items())

@@ -49,4 +49,15 @@ done
 start_node
 kill -KILL "$node"
 expect_exit 137
+
+# A launcher that takes itself to be on Windows finds aether.exe, and leaves Ctrl-C to the console.
+install -D /dev/stdin "prefix/lib/node_modules/${platform/linux/win32}/bin/aether.exe" <<'SCRIPT'
+#!/bin/sh
+kill -INT $PPID
+sleep 1
+echo "stopped cleanly: $1"
+exit 7
+SCRIPT
+echo 'Object.defineProperty(process, "platform", { value: "win32" });' >windows.cjs
+expect 7 "stopped cleanly: two words" node --require ./windows.cjs "$aether" "two words"
 echo "npm: ok"

@@ -15,6 +15,12 @@ package tarball
 build=("$root/deploy/build.sh" --out refused)
 expect 2 "unknown part or option rpm" "${build[@]}" rpm
 expect 2 "unknown architecture riscv64" "${build[@]}" --arch riscv64
+expect 2 "unknown system plan9" "${build[@]}" --system plan9
+expect 2 "nothing to make" "${build[@]}" --system macos --arch amd64
+expect 2 "nothing to make" "${build[@]}" --system windows deb
+expect 2 "--system or --program" "${build[@]}" --system linux --program /bin/true
+expect 2 "--profile or --program" "${build[@]}" --profile dev --program /bin/true
+expect 2 "the second program" "${build[@]}" --program /bin/true --program /bin/true
 expect 2 "--program needs a value" "${build[@]}" --program
 expect 2 "is not a Linux program" "${build[@]}" --program "$root/README.md"
 expect 2 "not aether" "${build[@]}" --program /bin/true program

@@ -2,8 +2,9 @@
 # Lints deploy/ and tests the packages: run.sh [all | packages]
 #
 # Without `all` it runs what is quick, with a debug program. With `all` it compiles the portable
-# program, unless AETHER_PACKAGES has it, and runs every test. It installs the tools that come from
-# PyPI and conda-forge. It exits with 77 if a test lacked its tools or rights, and none failed.
+# program and debug programs for Windows and macOS, unless AETHER_PACKAGES has them, and runs every
+# test. It installs the tools that come from PyPI and conda-forge. It exits with 77 if a test lacked
+# its tools or rights, and none failed.
 # With `packages` it only runs the quick tests, and neither installs nor lints.
 # shellcheck source=deploy/tests/common.sh
 source "$(dirname "$0")/common.sh"
@@ -19,7 +20,7 @@ if [[ $* != packages ]]; then
     venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r "$tests/requirements.txt"
     PATH=$scratch/venv/bin:$scratch/conda/bin:$PATH:/usr/sbin
     from_conda=(actionlint=1.7.12 kubernetes-helm=4.2)
-    (($# == 0)) || from_conda+=(docker-compose=5.5 kubernetes-{client,server}"=1.34")
+    (($# == 0)) || from_conda+=(docker-compose=5.5 kubernetes-{client,server}"=1.34" llvm-tools=21)
     if command -v micromamba >/dev/null; then
         micromamba create -q -y -p "$scratch/conda" -c conda-forge "${from_conda[@]}"
     fi
@@ -37,7 +38,7 @@ else
     fi
     tar -xzf "$AETHER_PACKAGES"/aether-*-linux-"$arch".tar.gz --strip-components 1
     export AETHER_BUILT=$scratch/bin
-    chosen=("program portable" python npm lintian debian image compose chart pods cargo)
+    chosen=("program portable" python npm windows macos lintian debian image compose chart pods cargo)
 fi
 
 failed=()
