@@ -40,3 +40,42 @@ jobs:
         with:
           name: logs
           path: target/ci/logs
+
+  system:
+    name: ${{ matrix.runner }}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, windows-2025]
+    defaults:
+      run:
+        shell: bash
+    env:
+      CARGO_INCREMENTAL: 0
+      # Windows has no NASM, so aws-lc takes the objects that its crate brings.
+      AWS_LC_SYS_PREBUILT_NASM: 1
+    steps:
+      - name: Allow long paths and links
+        if: runner.os == 'Windows'
+        run: |
+          git config --global core.longpaths true
+          git config --global core.symlinks true
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95
+      # With the tests, cargo builds all programs and examples.
+      - name: Build
+        id: build
+        run: cargo test --locked --workspace --no-run
+      - name: Take the tour
+        timeout-minutes: 10
+        run: target/debug/aether testnet tour
+      - name: Test
+        if: ${{ !cancelled() && steps.build.outcome == 'success' }}
+        run: |
+          # A test runs many nodes in one process, and macOS may allow it only 256 open files.
+          if [[ $RUNNER_OS == macOS ]]; then ulimit -S -n 10240; fi
+          cargo test --locked --workspace --no-fail-fast
