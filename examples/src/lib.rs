@@ -19,6 +19,10 @@ mod blobs {}
 mod edge_cache {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/start/first-edge.md")]
+mod first_edge {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/start/first-program.md")]
 mod getting_started {}
 
