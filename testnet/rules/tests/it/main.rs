@@ -7,6 +7,7 @@ mod features;
 mod house;
 mod layers;
 mod links;
+mod manual;
 mod mutants;
 mod source;
 mod versions;
