@@ -18,8 +18,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// How often a stopping group is checked for remaining processes.
-const POLL: Duration = Duration::from_millis(20);
+use crate::POLL;
+
+/// What may be left out at the end of a program's name.
+pub(super) const EXTENSIONS: &[&str] = &[];
 
 /// A shell script that reads a process group id from stdin, and kills that group if stdin closes
 /// before a second line arrives.

@@ -41,7 +41,7 @@ pub(super) struct Run<R> {
 }
 
 fn command(program: &[OsString], task: &Task, traceparent: Option<&str>) -> Command {
-    let mut command = Command::new(&program[0]);
+    let mut command = aether_process::command(&program[0]);
     command.args(&program[1..]);
     command.env("TASK_NUMBER", task.task.to_string());
     command.env("TASK_TOKEN", task.token.to_string());
