@@ -1,5 +1,7 @@
 //! Runs a shell command on a file, and reads what it prints.
 
+mod words;
+
 use std::{
     env,
     fs::{self, File},
@@ -11,6 +13,7 @@ use std::{
 };
 
 use aether_process::{ProcessGroup, check_program};
+use futures::future::select_all;
 use tokio::{
     io::AsyncReadExt as _,
     process::{ChildStderr, ChildStdout, Command},
@@ -26,6 +29,11 @@ use crate::program::{TaskError, query::NODE_VARIABLE};
 
 /// The variables that hold the name of a map's file, in Hadoop 2 and in Hadoop 1.
 pub(super) const FILE_VARIABLES: [&str; 2] = ["mapreduce_map_input_file", "map_input_file"];
+/// The worker's variables that a command gets. Few programs start on Windows without the others.
+const INHERITED: &[&str] = match cfg!(windows) {
+    true => &["PATH", "PATHEXT", "ComSpec", "SystemDrive", "SystemRoot", "windir"],
+    false => &["PATH"],
+};
 /// The maximum number of counters that a task's commands add.
 const MAX_COUNTERS: usize = 20;
 /// The ends of bash's messages about a program that it can't start.
@@ -63,40 +71,85 @@ impl Engine {
             install(file, folder.path()).map_err(|error| TaskError::from(error).at(&file.name))?;
         }
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let mut group = runtime.block_on(async { self.spawn(task, invocation, folder.path()) })?;
-        let stdout = group.leader.stdout.take().expect("stdout is piped");
-        let pipe = group.leader.stderr.take().expect("stderr is piped");
-        let stderr = Stderr { pipe, line: Vec::new(), report };
+        let mut groups = runtime.block_on(async { self.spawn(task, invocation, folder.path()) })?;
+        let last = groups.last_mut().expect("a command has a program");
+        let stdout = last.leader.stdout.take().expect("stdout is piped");
+        let pipes = groups.iter_mut().filter_map(|group| group.leader.stderr.take());
+        let stderr = Stderr { pipes: pipes.map(|pipe| (pipe, Vec::new())).collect(), report };
         let mut watch = Watch { runtime: &runtime, cancel: task.cancel, stderr };
         let status = copy_lines(Stdout { pipe: stdout, watch: &mut watch }, emit)
-            .and_then(|()| watch.wait_for(group.leader.wait()));
+            .and_then(|()| watch.wait_for(last_failure(&mut groups)));
         runtime.block_on(async {
-            drop(group);
+            drop(groups);
             let _ = timeout(GRACE, watch.stderr.drain()).await;
         });
+        // On Windows, threads read the pipes, and wait as long as any process holds one open.
+        drop(watch);
+        runtime.shutdown_background();
         check_status(status?, invocation, &task.program.ok_statuses, &report.stderr)
     }
 
-    fn spawn(&self, task: &Task, invocation: &Invocation, folder: &Path) -> Result<ProcessGroup> {
-        let shell = ["bash", "-o", "pipefail", "-c", invocation.command];
-        let words: Vec<&str> = self.wrapper.iter().map(String::as_str).chain(shell).collect();
-        let setting = if self.wrapper.is_empty() { "" } else { ", this node's jobs.wrapper" };
-        let failed = |error| format!("can't run {}{setting}: {error}", words[0]);
-        // The job isn't at fault, so another node may try.
-        check_program(words[0].as_ref()).map_err(|error| TaskError::new(failed(error)))?;
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]).current_dir(folder);
-        command.env_clear().env("LC_ALL", "C").env("TMPDIR", folder);
-        command.envs(env::var_os("PATH").map(|path| ("PATH", path)));
-        command.envs(task.node.map(|name| (NODE_VARIABLE, name)));
-        if let Some(name) = invocation.file {
-            command.envs(FILE_VARIABLES.map(|variable| (variable, name)));
+    /// Starts bash, or on Windows the command's programs, each reading what the one before prints.
+    fn spawn(
+        &self,
+        task: &Task,
+        invocation: &Invocation,
+        folder: &Path,
+    ) -> Result<Vec<ProcessGroup>> {
+        let programs = match cfg!(windows) {
+            true => words::find_programs(invocation.command, folder)?,
+            false => {
+                vec![["bash", "-o", "pipefail", "-c", invocation.command].map(Into::into).into()]
+            }
+        };
+        let mut groups = Vec::new();
+        let mut stdin = Stdio::from(File::open(&invocation.stdin.path)?);
+        for (index, program) in programs.iter().enumerate() {
+            let words: Vec<&String> = self.wrapper.iter().chain(program).collect();
+            let setting = if self.wrapper.is_empty() { "" } else { ", this node's jobs.wrapper" };
+            // The job isn't at fault, so another node may try.
+            let failed =
+                |error| TaskError::new(format!("can't run {}{setting}: {error}", words[0]));
+            check_program(words[0].as_ref()).map_err(failed)?;
+            let mut command = aether_process::command(words[0].as_ref());
+            command.args(&words[1..]).current_dir(folder);
+            set_environment(&mut command, task, invocation, folder);
+            let (next_stdin, stdout) = match index + 1 == programs.len() {
+                true => (Stdio::null(), Stdio::piped()),
+                false => io::pipe().map(|(reader, writer)| (reader.into(), writer.into()))?,
+            };
+            command.stdin(stdin).stdout(stdout).stderr(Stdio::piped());
+            stdin = next_stdin;
+            let _starting = STARTING.lock().unwrap_or_else(PoisonError::into_inner);
+            groups.push(ProcessGroup::spawn(&mut command).map_err(failed)?);
         }
-        command.stdin(File::open(&invocation.stdin.path)?);
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let _starting = STARTING.lock().unwrap_or_else(PoisonError::into_inner);
-        ProcessGroup::spawn(&mut command).map_err(|error| TaskError::new(failed(error)))
+        Ok(groups)
     }
+}
+
+fn set_environment(command: &mut Command, task: &Task, invocation: &Invocation, folder: &Path) {
+    command.env_clear().env("LC_ALL", "C").env("TMPDIR", folder);
+    command.envs(INHERITED.iter().filter_map(|name| Some((name, env::var_os(name)?))));
+    if cfg!(windows) {
+        // Elsewhere, `LC_ALL=C` has Python read and write UTF-8.
+        command.env("TEMP", folder).env("TMP", folder).env("PYTHONUTF8", "1");
+    }
+    command.envs(task.node.map(|name| (NODE_VARIABLE, name)));
+    if let Some(name) = invocation.file {
+        command.envs(FILE_VARIABLES.map(|variable| (variable, name)));
+    }
+}
+
+/// Waits for all programs, and returns the status of the last that failed, as `pipefail` does.
+async fn last_failure(groups: &mut [ProcessGroup]) -> io::Result<ExitStatus> {
+    let mut outcome = ExitStatus::default();
+    for group in groups {
+        let status = group.leader.wait().await?;
+        if !status.success() {
+            outcome = status;
+        }
+    }
+    Ok(outcome)
 }
 
 /// Copies a file into a command's folder, where the command may execute or change it.
@@ -112,7 +165,9 @@ fn install(file: &SourceFile, folder: &Path) -> io::Result<()> {
 fn copy_lines(from: impl Read, emit: Emit) -> Result<()> {
     let mut lines = LineReader::new(from);
     while lines.advance()? {
-        emit(lines.line())?;
+        let line = lines.line();
+        // Otherwise a worker on Windows would give other keys than one on Linux.
+        emit(line.strip_suffix(b"\r").filter(|_| cfg!(windows)).unwrap_or(line))?;
     }
     Ok(())
 }
@@ -185,39 +240,50 @@ impl Read for Stdout<'_, '_> {
 }
 
 struct Stderr<'a> {
-    pipe: ChildStderr,
-    line: Vec<u8>,
+    /// Each program's pipe until it is closed, and its incomplete line.
+    pipes: Vec<(ChildStderr, Vec<u8>)>,
     report: &'a mut Report,
 }
 
 impl Stderr<'_> {
     /// Reads to the end. Nothing is lost if this is dropped earlier.
     async fn drain(&mut self) {
-        let mut buffer = [0; 4096];
-        while let Ok(count @ 1..) = self.pipe.read(&mut buffer).await {
-            for part in buffer[..count].split_inclusive(|byte| *byte == b'\n') {
-                self.line.extend_from_slice(part);
-                if part.ends_with(b"\n") || self.line.len() > MAX_STDERR_BYTES {
-                    self.end_line();
+        while !self.pipes.is_empty() {
+            let reads = self.pipes.iter_mut().map(|(pipe, _)| Box::pin(read_some(pipe)));
+            let (bytes, index, _) = select_all(reads).await;
+            let (_, line) = &mut self.pipes[index];
+            for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+                line.extend_from_slice(part);
+                if part.ends_with(b"\n") || line.len() > MAX_STDERR_BYTES {
+                    report_line(self.report, line);
+                    line.clear();
                 }
             }
+            if bytes.is_empty() {
+                report_line(self.report, line);
+                self.pipes.remove(index);
+            }
         }
-        self.end_line();
     }
+}
 
-    fn end_line(&mut self) {
-        let line = String::from_utf8_lossy(&self.line);
-        // Only the names of commands' counters have a colon.
-        let has_room = |name: &String| {
-            let others =
-                self.report.counters.keys().filter(|other| other.contains(':') && *other != name);
-            others.count() < MAX_COUNTERS
-        };
-        match parse_counter(&line).filter(|(name, _)| has_room(name)) {
-            Some((name, amount)) => self.report.count(&name, amount),
-            None => self.report.log(&line),
-        }
-        self.line.clear();
+/// Returns the next bytes, or none at the end.
+async fn read_some(pipe: &mut ChildStderr) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(4096);
+    let _ = pipe.read_buf(&mut bytes).await;
+    bytes
+}
+
+fn report_line(report: &mut Report, line: &[u8]) {
+    let line = String::from_utf8_lossy(line);
+    // Only the names of commands' counters have a colon.
+    let has_room = |name: &String| {
+        let others = report.counters.keys().filter(|other| other.contains(':') && *other != name);
+        others.count() < MAX_COUNTERS
+    };
+    match parse_counter(&line).filter(|(name, _)| has_room(name)) {
+        Some((name, amount)) => report.count(&name, amount),
+        None => report.log(&line),
     }
 }
 

@@ -53,7 +53,7 @@ impl Recipe {
         self.ends_with_cat = false;
     }
 
-    /// Returns the line. It expects the files given by `--with` under their names.
+    /// Returns the line, except on Windows. It expects the files given by `--with` under their names.
     pub(super) fn line(&self, invocation: &Invocation, task: &Task) -> Option<String> {
         let with = task.files;
         let mut line = format!("(d=$(mktemp -d); {{ {}; }} >\"$d.in\"; ", self.steps.join("; "));
@@ -67,7 +67,7 @@ impl Recipe {
             line.extend(FILE_VARIABLES.map(|variable| format!("{variable}={} ", quote(name))));
         }
         let _ = write!(line, "bash -o pipefail -c {} <\"$d.in\")", quote(invocation.command));
-        (!self.is_inexact).then_some(line)
+        (!self.is_inexact && cfg!(unix)).then_some(line)
     }
 }
 
