@@ -84,6 +84,7 @@ struct Inner {
     access: Option<AccessHandle>,
     clock: Clock,
     reception: crate::net::transport::Reception,
+    unopened: Vec<(Multiaddr, String)>,
     shutdown: Shutdown,
 }
 
@@ -130,6 +131,12 @@ impl Node {
     /// Returns the configuration that the node started with.
     pub fn config(&self) -> &Config {
         &self.inner.config
+    }
+
+    /// Returns the listen addresses whose transport this system can't open, each with the system's
+    /// error. The node runs on the others. A port that is taken prevents the start instead.
+    pub fn unopened_addresses(&self) -> &[(Multiaddr, String)] {
+        &self.inner.unopened
     }
 
     /// Joins a topic. Joining again returns another handle to the same topic. Agreeing on the

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     collections::BTreeSet,
     io,
-    net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -16,12 +16,14 @@ use aether_core::wire::{from_cbor, to_cbor};
 use aether_store::{Batch, Durability, Log, LogError, Store};
 use futures::StreamExt as _;
 use libp2p::{
-    Multiaddr, Swarm, core::transport::ListenerId, multiaddr::Protocol, swarm::SwarmEvent,
+    Multiaddr, Swarm, TransportError,
+    core::transport::ListenerId,
+    multiaddr::Protocol,
+    swarm::{NetworkBehaviour, SwarmEvent},
 };
 use socket2::{Domain, Socket, Type};
 
 use super::SpawnError;
-use crate::net::behaviour::{Behaviour, BehaviourEvent};
 
 /// Time to wait for QUIC to release a port: first for a port remembered from the last run, then for
 /// a configured port.
@@ -133,20 +135,28 @@ fn has_ip6() -> bool {
     UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
 }
 
+pub(super) struct Listening<Event> {
+    /// The swarm events received meanwhile. Discovered and connected peers are reported only once.
+    pub(super) early: Vec<SwarmEvent<Event>>,
+    /// The addresses whose transport the system lacks, with its error.
+    pub(super) unopened: Vec<(Multiaddr, String)>,
+}
+
 /// Listens on all addresses and waits for each listener, so that the node's addresses are known on
-/// return. Returns the swarm events received meanwhile, since discovered and connected peers are
-/// reported only once.
+/// return.
 ///
-/// On a host without IPv6, the IPv6 wildcard is skipped if other addresses are configured.
-pub(super) async fn listen(
-    swarm: &mut Swarm<Behaviour>,
+/// On a host without IPv6, the IPv6 wildcard is skipped if other addresses are configured. A
+/// transport that the system lacks is skipped with a warning, unless no other is left.
+pub(super) async fn listen<B: NetworkBehaviour>(
+    swarm: &mut Swarm<B>,
     addresses: &[Multiaddr],
     ports: &mut Ports,
-) -> Result<Vec<SwarmEvent<BehaviourEvent>>, SpawnError> {
+) -> Result<Listening<B::ToSwarm>, SpawnError> {
     let is_any_ip6 =
         |address: &&Multiaddr| address.iter().next() == Some(Protocol::Ip6(Ipv6Addr::UNSPECIFIED));
     let is_left_out = !addresses.iter().all(|address| is_any_ip6(&address)) && !has_ip6();
     let mut listeners: Vec<(ListenerId, Multiaddr)> = Vec::new();
+    let mut lacking = Vec::new();
     for address in addresses {
         if is_left_out && is_any_ip6(&address) {
             tracing::info!(%address, "skipping listen address: this host has no IPv6");
@@ -159,10 +169,25 @@ pub(super) async fn listen(
         }
         let previous = previous.filter(|previous| check_port_free(previous).is_ok());
         let listener = match previous.and_then(|previous| swarm.listen_on(previous).ok()) {
-            Some(listener) => listener,
-            None => listen_on(swarm, address)?,
+            Some(listener) => Ok(listener),
+            None => listen_on(swarm, address),
         };
-        listeners.push((listener, address.clone()));
+        match listener {
+            Ok(listener) => listeners.push((listener, address.clone())),
+            Err(source) if lacks_transport(swarm, address) => lacking.push((address, source)),
+            Err(source) => return Err(SpawnError::Listen { address: address.clone(), source }),
+        }
+    }
+    let mut unopened = Vec::new();
+    for (address, source) in lacking {
+        if listeners.is_empty() {
+            return Err(SpawnError::Listen { address: address.clone(), source });
+        }
+        tracing::warn!(
+            %address, error = %source,
+            "this system can't open the address's transport: running on the other addresses"
+        );
+        unopened.push((address.clone(), source.to_string()));
     }
     let early = ready(swarm, &listeners).await?;
     let bound = early.iter().filter_map(|event| match event {
@@ -173,18 +198,38 @@ pub(super) async fn listen(
     });
     own_ports().extend(bound.clone().map(|(_, port)| port));
     ports.save(bound);
-    Ok(early)
+    Ok(Listening { early, unopened })
 }
 
-fn listen_on(swarm: &mut Swarm<Behaviour>, address: &Multiaddr) -> Result<ListenerId, SpawnError> {
-    let failed = |source| SpawnError::Listen { address: address.clone(), source };
-    check_port_free(address).map_err(failed)?;
+fn listen_on<B: NetworkBehaviour>(
+    swarm: &mut Swarm<B>,
+    address: &Multiaddr,
+) -> io::Result<ListenerId> {
+    check_port_free(address)?;
     swarm.listen_on(address.clone()).map_err(|error| match error {
-        libp2p::TransportError::MultiaddrNotSupported(_) => {
-            failed(io::Error::other("no transport supports this address"))
+        TransportError::MultiaddrNotSupported(_) => {
+            io::Error::other("no transport supports this address")
         }
-        libp2p::TransportError::Other(source) => failed(source),
+        TransportError::Other(source) => source,
     })
+}
+
+/// Whether an address's transport fails on any interface and port too. If not, the address is at
+/// fault: its port is taken or privileged, or it isn't this host's.
+fn lacks_transport<B: NetworkBehaviour>(swarm: &mut Swarm<B>, address: &Multiaddr) -> bool {
+    let anywhere = address.iter().map(|part| match part {
+        Protocol::Ip4(_) => Protocol::Ip4(Ipv4Addr::UNSPECIFIED),
+        Protocol::Ip6(_) => Protocol::Ip6(Ipv6Addr::UNSPECIFIED),
+        Protocol::Tcp(_) => Protocol::Tcp(0),
+        Protocol::Udp(_) => Protocol::Udp(0),
+        other => other,
+    });
+    let is_ip = matches!(address.iter().next(), Some(Protocol::Ip4(_) | Protocol::Ip6(_)));
+    let parts: Vec<_> = address.iter().skip(1).collect();
+    let is_known = matches!(parts[..], [Protocol::Tcp(_)] | [Protocol::Udp(_), Protocol::QuicV1]);
+    is_ip
+        && is_known
+        && swarm.listen_on(anywhere.collect()).map(|probe| swarm.remove_listener(probe)).is_err()
 }
 
 /// Returns the address that a listener was configured with.
@@ -193,10 +238,10 @@ fn configured(listeners: &[(ListenerId, Multiaddr)], listener: ListenerId) -> Op
 }
 
 /// Waits until all listeners have an address.
-async fn ready(
-    swarm: &mut Swarm<Behaviour>,
+async fn ready<B: NetworkBehaviour>(
+    swarm: &mut Swarm<B>,
     listeners: &[(ListenerId, Multiaddr)],
-) -> Result<Vec<SwarmEvent<BehaviourEvent>>, SpawnError> {
+) -> Result<Vec<SwarmEvent<B::ToSwarm>>, SpawnError> {
     let mut waiting: Vec<ListenerId> = listeners.iter().map(|(listener, _)| *listener).collect();
     let mut early = Vec::new();
     let ready = async {
@@ -225,7 +270,35 @@ async fn ready(
 mod tests {
     use std::net::TcpListener;
 
+    use libp2p::{PeerId, Transport as _, core::muxing::StreamMuxerBox, swarm, tcp};
+
     use super::*;
+
+    /// Listens on a system that has no QUIC, and returns the addresses that it has skipped.
+    async fn listen_without_quic(addresses: &[&str]) -> Result<Vec<String>, SpawnError> {
+        let unused = |_, _| -> (PeerId, StreamMuxerBox) { unreachable!("nobody connects") };
+        let transport = tcp::tokio::Transport::default().map(unused).boxed();
+        let config = swarm::Config::with_tokio_executor();
+        let mut swarm = Swarm::new(transport, swarm::dummy::Behaviour, PeerId::random(), config);
+        let store = Store::temporary(aether_store::Options::default()).unwrap();
+        let addresses: Vec<_> = addresses.iter().map(|text| text.parse().unwrap()).collect();
+        let listening = listen(&mut swarm, &addresses, &mut Ports::open(&store).unwrap()).await?;
+        Ok(listening.unopened.iter().map(|(address, _)| address.to_string()).collect())
+    }
+
+    #[tokio::test]
+    async fn a_missing_transport_is_skipped_but_a_wrong_address_is_not() {
+        let quic = "/ip4/127.0.0.1/udp/0/quic-v1";
+        let tcp = "/ip4/127.0.0.1/tcp/0";
+        assert_eq!(listen_without_quic(&[quic, tcp]).await.unwrap(), [quic]);
+        assert!(listen_without_quic(&[quic]).await.is_err());
+        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = format!("/ip4/127.0.0.1/tcp/{}", other.local_addr().unwrap().port());
+        for wrong in [&taken, "/ip4/127.0.0.1/udp/0", "/dns4/localhost/tcp/0"] {
+            let error = listen_without_quic(&[tcp, wrong]).await.unwrap_err();
+            assert!(error.to_string().contains(wrong), "{error}");
+        }
+    }
 
     #[test]
     fn ip4_and_ip6_share_a_port_and_two_programs_do_not() {

@@ -86,7 +86,8 @@ async fn start_inner(
         source,
     };
     let mut ports = Ports::open(&store).map_err(|error| unreadable(error.into()))?;
-    let early = listen::listen(&mut swarm, &config.listen, &mut ports).await?;
+    let listen::Listening { early, unopened } =
+        listen::listen(&mut swarm, &config.listen, &mut ports).await?;
     let address_book =
         AddressBook::open(store.clone(), max_age).map_err(|error| unreadable(error.into()))?;
     let seed = seed();
@@ -96,7 +97,7 @@ async fn start_inner(
         config,
         (key, store),
         (incarnation, blobs),
-        (swarm, reception),
+        (swarm, reception, unopened),
         parts,
         access_parts,
         registry,
@@ -155,7 +156,7 @@ fn run(
     config: Config,
     (key, store): (SecretKey, Store),
     (incarnation, blob_store): (u64, BlobStore),
-    (swarm, reception): (Swarm<Behaviour>, Reception),
+    (swarm, reception, unopened): (Swarm<Behaviour>, Reception, Vec<(libp2p::Multiaddr, String)>),
     parts: net::Parts,
     access_parts: Option<AccessParts>,
     mut registry: Registry,
@@ -214,6 +215,7 @@ fn run(
         access,
         clock,
         reception,
+        unopened,
         shutdown: Shutdown::new(tasks),
     });
     Node { guard: Some(Arc::new(ShutdownGuard::new(&inner))), inner, _subsystem: None }

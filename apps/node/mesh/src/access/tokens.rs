@@ -11,10 +11,11 @@ use aether_mesh::{
     identity::{self, peer_id},
 };
 use aether_node_api::client::ClientError;
+#[cfg(unix)]
+use aether_node_frame::system;
 use aether_node_frame::{
     feature::StoredAccess,
     server::tokens::{self, ApiTokens},
-    system,
     terminal::{Common, Connected, NoNode, Output, Remote, Secret, output, unchanged},
 };
 use anyhow::Context as _;

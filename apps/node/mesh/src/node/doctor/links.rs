@@ -1,8 +1,8 @@
-//! What limits a node's transfers: TCP's congestion control, relays and the node's own caps.
+//! What limits a node's transfers: its transports, TCP's congestion control, relays and its caps.
 
 use std::num::NonZeroU64;
 
-use aether_mesh::{CircuitLimits, Closed, NetworkStatus, Node, PeerId, Preset};
+use aether_mesh::{CircuitLimits, Closed, Multiaddr, NetworkStatus, Node, PeerId, Preset};
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     findings::{info, problem},
@@ -13,6 +13,8 @@ use indicatif::HumanBytes;
 /// Observations of a node's links.
 #[derive(Clone, Debug, Default)]
 pub struct LinkFacts {
+    /// The listen addresses whose transport the system lacks, with its error.
+    pub(super) unopened: Vec<(Multiaddr, String)>,
     /// TCP's congestion control, if it is known and the node talks to other hosts.
     pub(super) congestion_control: Option<String>,
     /// Each relay in use, and the number of peers that are connected only through it.
@@ -34,6 +36,7 @@ impl LinkFacts {
         let is_missing = |relay: &String| !limits.keys().any(|id| relay.ends_with(&id.to_string()));
         let is_local = config.preset == Preset::Local;
         Ok(Self {
+            unopened: node.unopened_addresses().to_vec(),
             congestion_control: aether_mesh::tcp_congestion_control().filter(|_| !is_local),
             relays: limits.iter().map(with_peers).collect(),
             missing_relays: config
@@ -49,6 +52,12 @@ impl LinkFacts {
 
     pub(super) fn findings(&self) -> Vec<Finding> {
         let mut found = Vec::from_iter(self.congestion_control.as_deref().map(congestion_control));
+        found.extend(self.unopened.iter().map(|(address, error)| {
+            let says = format!("this system can't open {address}: {error}");
+            let advice = "the node runs on its other addresses: give it seeds and relays with a \
+                          transport that `aether status` lists";
+            info("transport", &says, Some(advice))
+        }));
         found.extend(self.relays.iter().map(|(id, limits, peers)| relay(id, limits, *peers)));
         // One relay is enough to be reached.
         let kind = if self.relays.is_empty() { problem } else { info };

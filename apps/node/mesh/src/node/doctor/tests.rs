@@ -160,6 +160,9 @@ fn what_limits_transfers_is_named() {
     let tcp =
         finding_text("tcp", false, |facts| facts.links.congestion_control = Some("cubic".into()));
     has(&tcp, &["refuses BBR", "modprobe"]);
+    let quic = ("/ip4/0.0.0.0/udp/0/quic-v1".parse().unwrap(), "not supported".to_owned());
+    let lacking = finding_text("transport", false, |facts| facts.links.unopened = vec![quic]);
+    has(&lacking, &["quic-v1: not supported", "other addresses"]);
     for (bytes, peers, hinders) in
         [(128 << 10, 1, true), (128 << 10, 0, false), (1 << 30, 1, false)]
     {
