@@ -70,7 +70,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 run() {
     local folder=$1 flag flags=()
     shift
-    [ $# -gt 0 ] || exec "$root/testnet/tour.sh" "$folder/aether"
+    [ $# -gt 0 ] || exec "$folder/aether" testnet tour
     for flag in "$@"; do [ "$flag" = --long ] || flags+=("$flag"); done
     exec "$folder/aether-lab" --aether "$folder/aether" ${flags[@]+"${flags[@]}"}
 }
@@ -92,7 +92,7 @@ echo "building, profile $profile: the first build takes about seven minutes on t
 target=$(
     cd "$root"
     # The whole workspace has the features of the tests, which then compile nothing again.
-    cargo build --locked --profile "$profile" --workspace "${programs[@]}"
+    cargo build --locked --profile "$profile" --workspace "${programs[@]}" || exit
     cd "${CARGO_TARGET_DIR:-target}"
     pwd
 )

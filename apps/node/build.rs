@@ -4,6 +4,7 @@
 use std::{env, path::Path, process::Command};
 
 fn main() {
+    enlarge_stack();
     println!("cargo::rerun-if-env-changed=AETHER_COMMIT");
     let given = env::var("AETHER_COMMIT").ok().filter(|commit| !commit.trim().is_empty());
     // Debug builds don't ask git, or each commit would make them compile again.
@@ -11,6 +12,15 @@ fn main() {
     if let Some(commit) = given.or_else(|| is_optimized.then(checked_out).flatten()) {
         let version = env::var("CARGO_PKG_VERSION").unwrap_or_default();
         println!("cargo::rustc-env=PROGRAM_VERSION={version} ({})", commit.trim());
+    }
+}
+
+/// Gives the main thread on Windows the 8 MiB that it has elsewhere. Parsing arguments needs them.
+fn enlarge_stack() {
+    if env::var_os("CARGO_CFG_WINDOWS").is_some() {
+        let is_msvc = env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|name| name == "msvc");
+        let option = if is_msvc { "/STACK:" } else { "-Wl,--stack," };
+        println!("cargo::rustc-link-arg-bins={option}{}", 8 << 20);
     }
 }
 

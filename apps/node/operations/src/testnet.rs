@@ -6,6 +6,7 @@
 //! - `supervisor.rs`: starts and stops nodes. `node.rs`: applies faults inside one.
 //! - `control.rs`: requests to the supervisor. `commands.rs`, `summary.rs`: the commands.
 //! - `routes.rs`: the same requests by HTTP.
+//! - `tour.rs`: takes a temporary testnet through faults, and checks what it answers.
 
 mod access_log;
 pub mod cli;
@@ -15,8 +16,10 @@ mod examples;
 mod layout;
 pub mod node;
 mod routes;
+mod shell;
 mod summary;
 mod supervisor;
+mod tour;
 
 use aether_mesh::Config;
 use aether_node_frame::feature::Startup;

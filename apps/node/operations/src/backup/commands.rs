@@ -9,10 +9,12 @@ use std::{
 
 use aether_consensus::Restored;
 use aether_node_api::client::ClientError;
+#[cfg(unix)]
+use aether_node_frame::terminal::system_node;
 use aether_node_frame::{
     encryption::Encrypt,
     feature::StoredAccess,
-    terminal::{Common, Connected, Output, Remote, output, save_as, system_node},
+    terminal::{Common, Connected, Output, Remote, output, save_as},
 };
 use aether_store::{
     Options, Store,

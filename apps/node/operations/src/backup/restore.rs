@@ -11,6 +11,7 @@ use std::{
 };
 
 use aether_consensus::{Restored, mark_restored};
+#[cfg(unix)]
 use aether_node_frame::system;
 use aether_store::{Batch, Durability, Options, Store, files};
 use anyhow::{Context as _, anyhow, ensure};

@@ -16,8 +16,10 @@ use aether_consensus::{GroupId, Memberships, raft};
 use aether_crdt::{REPAIRED, Repaired, StartError, repair_spaces};
 use aether_mesh::{access::SecretKey, identity};
 use aether_node_api::replication::kind::Kind;
+#[cfg(unix)]
+use aether_node_frame::system;
 use aether_node_frame::{
-    founding, system,
+    founding,
     terminal::{Common, Output, output},
 };
 use aether_store::{Batch, CopyStats, DamagedStore, Durability, Options, Store, files};

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use aether_mesh::{Config, Node};
-use aether_node_frame::{settings::NodeSettings, terminal::system_node};
+use aether_node_frame::settings::NodeSettings;
+#[cfg(unix)]
+use aether_node_frame::terminal::system_node;
 use aether_node_mesh::access::admin::{Admin, AuditEntry};
 use anyhow::Context as _;
 

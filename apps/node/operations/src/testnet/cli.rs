@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use aether_node_frame::{terminal::time, typed};
 use clap::{Args, Subcommand};
 
-use super::{control::check_delay, layout::MAX_NODES};
+use super::{control::check_delay, layout::MAX_NODES, shell::Shell};
 
 #[derive(Debug, Args)]
 pub struct Testnet {
@@ -20,6 +20,11 @@ pub struct Testnet {
 pub enum TestnetCommand {
     /// Start nodes with a ledger, a chain, a store, a broker, a space and a site, or resume them
     Up(Up),
+    /// Check this installation in about a minute: take five nodes through faults
+    ///
+    /// Kills, cuts off, pauses and wipes nodes, and fails at the first answer that is wrong. It
+    /// uses free ports and a temporary folder, whatever --dir says, so your own testnet is safe.
+    Tour,
     /// Show the nodes, their ports and their faults
     Status,
     /// Print the shell commands that point aether, cast, etcdctl and nats at a node
@@ -27,6 +32,9 @@ pub enum TestnetCommand {
         /// The node's number
         #[arg(default_value_t = 1, value_parser = typed::number::<u8>)]
         node: u8,
+        /// The shell's language [default: sh; on Windows, powershell outside Git Bash]
+        #[arg(long)]
+        shell: Option<Shell>,
     },
     /// Print the nodes' logs
     Logs {

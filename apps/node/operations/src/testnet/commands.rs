@@ -27,8 +27,10 @@ use super::{
     control::{NodeState, Request, ask},
     examples,
     layout::{self, Folder, Manifest},
+    shell::Shell,
     summary::{self, obstacles, print_nodes},
     supervisor::Supervisor,
+    tour,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,6 +40,9 @@ const HOME_PAGE: &str = "<!doctype html>\n<title>Aether testnet</title>\n<h1>It 
     <p>Replace this page with <code>aether cdn publish FOLDER</code>.</p>\n";
 
 pub(crate) async fn testnet(common: &Common, args: Testnet) -> anyhow::Result<()> {
+    if matches!(args.command, TestnetCommand::Tour) {
+        return tour::tour(common.output).await;
+    }
     let folder = &Folder::new(args.dir)?;
     let format = common.output;
     let request = match args.command {
@@ -47,7 +52,10 @@ pub(crate) async fn testnet(common: &Common, args: Testnet) -> anyhow::Result<()
             return Ok(());
         }
         TestnetCommand::Node => unreachable!("the program runs the node"),
-        TestnetCommand::Env { node } => return print_variables(format, folder, node),
+        TestnetCommand::Tour => unreachable!("the tour has a folder of its own"),
+        TestnetCommand::Env { node, shell } => {
+            return print_variables(format, folder, node, shell.unwrap_or_else(Shell::usual));
+        }
         TestnetCommand::Logs { node, follow } => {
             return until_stopped(true, logs(format, folder, node, follow)).await;
         }
@@ -250,7 +258,7 @@ async fn down(folder: &Folder) -> anyhow::Result<bool> {
     Ok(was_running)
 }
 
-fn print_variables(format: Output, folder: &Folder, node: u8) -> anyhow::Result<()> {
+fn print_variables(format: Output, folder: &Folder, node: u8, shell: Shell) -> anyhow::Result<()> {
     let manifest = folder.manifest()?;
     manifest.check_node(node)?;
     let variables = summary::variables(folder, &manifest, node);
@@ -258,7 +266,7 @@ fn print_variables(format: Output, folder: &Folder, node: u8) -> anyhow::Result<
         return Ok(output::json(&BTreeMap::from_iter(variables))?);
     }
     for (name, value) in variables {
-        output::line(&format!("export {name}={}", output::quote(&value)))?;
+        output::line(&shell.set(name, &value))?;
     }
     Ok(())
 }

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use aether_node_api::{client::Client, testnet::TestnetProcess as Process};
 use aether_node_chains::ledgers::commands::dev;
-use aether_node_frame::terminal::{
-    Output,
-    output::{self, quote},
-};
+use aether_node_frame::terminal::{Output, output};
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -16,6 +13,7 @@ use super::{
     control::NodeState,
     examples::EXAMPLES,
     layout::{ACCOUNTS, COINS, Folder, Listener, Manifest},
+    shell::Shell,
 };
 
 /// How long a node may take to say whether it is ready.
@@ -131,9 +129,15 @@ pub(super) async fn print_nodes(
 /// Prints what the testnet has, and the first things to paste.
 pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result<()> {
     let manifest = folder.manifest()?;
+    let shell = Shell::usual();
     let program = match Folder::new(None).is_ok_and(|usual| usual.path() == folder.path()) {
         true => "aether testnet".to_owned(),
-        false => format!("aether testnet --dir {}", quote(&folder.path().to_string_lossy())),
+        false => format!("aether testnet --dir {}", shell.quote(&folder.path().to_string_lossy())),
+    };
+    let set_variables = shell.evaluate(&format!("{program} env"));
+    let job = match cfg!(windows) {
+        true => r#"--grep " 500 ""#,
+        false => r#"--map "cut -d' ' -f9" --fold count"#,
     };
     let accounts = ACCOUNTS.join(", ");
     let api = manifest.address(1, Listener::Api);
@@ -153,9 +157,9 @@ pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result
          dashboard  http://{api}/\n\
          explorer   http://{api}/explorer\n\
          apps       {apps}\n\
-         try        eval \"$({program} env)\"\n\
+         try        {set_variables}\n\
          \x20          aether ledger send dev bob 5 --from alice\n\
-         \x20          aether job run --on logs --map \"cut -d' ' -f9\" --fold count\n\
+         \x20          aether job run --on logs {job}\n\
          \x20          etcdctl put greeting hello\n\
          \x20          nats pub greetings hello\n\
          \x20          curl http://{site}/\n\

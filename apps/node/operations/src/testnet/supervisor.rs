@@ -158,10 +158,10 @@ impl Supervisor {
     pub(super) async fn run(mut self) {
         loop {
             let accepted = tokio::select! {
-                            accepted = self.listener.accept() => accepted,
-                            _ = self.signals.next() => break,
-            () = until_abandoned(&self.folder, &self.token) => break,
-                        };
+                accepted = self.listener.accept() => accepted,
+                _ = self.signals.next() => break,
+                () = until_abandoned(&self.folder, &self.token) => break,
+            };
             let Ok((stream, _)) = accepted else { break };
             if self.serve(stream).await == Some(Request::Down) {
                 break;
