@@ -20,7 +20,7 @@ const LONG_TICKET: usize = (16 << 10) - 32;
 
 pub(crate) async fn group(common: &Common, command: Group) -> anyhow::Result<()> {
     let only_watches = matches!(command, Group::Watch { .. });
-    until_stopped(only_watches, run(common, command)).await
+    until_stopped(only_watches, Box::pin(run(common, command))).await
 }
 
 pub(crate) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
