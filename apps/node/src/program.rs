@@ -4,6 +4,7 @@
 
 mod banner;
 mod flags;
+mod help;
 mod http;
 mod journal;
 mod log;
@@ -287,7 +288,7 @@ fn command_line() -> clap::Command {
             arg.ignore_case(is_choice)
         })
     }
-    ignore_case(Cli::command())
+    help::arrange(ignore_case(Cli::command()))
 }
 
 /// Runs the program.

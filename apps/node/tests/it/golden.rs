@@ -86,6 +86,12 @@ pub(crate) fn entries(help: &str, heading: &str) -> Vec<String> {
     entries
 }
 
+/// Returns the entries of all lists of commands in a help text.
+pub(crate) fn subcommands(help: &str) -> Vec<String> {
+    let headings = help.lines().filter(|line| line.starts_with("Commands") && line.ends_with(':'));
+    headings.flat_map(|heading| entries(help, heading)).collect()
+}
+
 /// Returns an argument's syntax, followed by its environment variable, default and possible values.
 fn signature(entry: &str) -> String {
     let (syntax, help) = entry.split_once("  ").unwrap_or((entry, ""));
@@ -111,7 +117,7 @@ fn describe(home: &Path, command: &[&str], lines: &mut Vec<String>) {
     flags.retain(|flag| command.is_empty() || !GLOBAL_FLAGS.iter().any(|g| flag.starts_with(g)));
     flags.sort();
     lines.extend(flags.iter().map(|flag| format!("  {}", signature(flag))));
-    for entry in entries(&help, "Commands:") {
+    for entry in subcommands(&help) {
         let name = entry.split(' ').next().expect("an entry has a name");
         if name != "help" {
             describe(home, &[command, &[name]].concat(), lines);

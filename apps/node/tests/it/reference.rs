@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::{
-    golden::{assert_golden, entries, help},
+    golden::{assert_golden, entries, help, subcommands},
     support::{aether, output, stdout},
 };
 
@@ -46,7 +46,7 @@ fn describe(home: &Path, command: &[&str], summary: &str, lines: &mut Vec<String
     if let [name] = command {
         lines.extend([String::new(), format!("## {name}")]);
     }
-    let subcommands = entries(&help, "Commands:");
+    let subcommands = subcommands(&help);
     let usage = help.lines().find_map(|line| line.strip_prefix("Usage: ")).expect("it has a usage");
     if !command.is_empty() {
         lines.push(String::new());
