@@ -37,7 +37,8 @@
 #   tour      all of the tour, with 5, 25 and 50 nodes
 #   manual    the examples of all pages
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
-#   systems   whether all compiles for macOS and Windows, with the oldest Rust, and without libp2p
+#   systems   whether all compiles for macOS, Windows and WebAssembly, with the oldest Rust, and
+#             without libp2p; the tour, tests and 50 kills under Wine
 #   compat    programs written for an earlier release, built from the packed libraries and from a
 #             git URL; and its nodes in one mesh with today's    AETHER_OLD names its program
 #   chaos     500 new seeds of settings and faults      AETHER_CHAOS_SEEDS

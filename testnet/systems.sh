@@ -7,9 +7,8 @@
 #   wasm32-unknown-unknown                          the light client and the pure protocols
 #
 # Rust goes through Clippy, the C of dependencies through Zig; nothing is linked or run. It needs
-# micromamba and python3, by which it installs its toolchains in target/systems. Its Rust is the
-# oldest that builds the EVM chain. AETHER_CRATES names packages to check instead: without their
-# tests, and for WebAssembly only if that target is named.
+# micromamba and python3, by which it installs its toolchains in target/systems. AETHER_CRATES names
+# packages to check instead: without their tests, and for WebAssembly only if that target is named.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -136,6 +136,7 @@ part_networks() {
 
 part_systems() {
     check clippy AETHER_CRATES="${short:+aether-mesh-store aether-process}" testnet/systems.sh
+    full wine AETHER_KILLS="$(setting AETHER_KILLS 50 50)" testnet/wine/run.sh
     check oldest .ci/step oldest "$PWD/target/ci"
     check pure .ci/step pure "$PWD/target/ci"
 }

@@ -53,7 +53,7 @@ impl Recipe {
         self.ends_with_cat = false;
     }
 
-    /// Returns the line, except on Windows. It expects the files given by `--with` under their names.
+    /// Returns the line, except on Windows. It expects the files of `--with` under their names.
     pub(super) fn line(&self, invocation: &Invocation, task: &Task) -> Option<String> {
         let with = task.files;
         let mut line = format!("(d=$(mktemp -d); {{ {}; }} >\"$d.in\"; ", self.steps.join("; "));

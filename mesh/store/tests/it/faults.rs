@@ -278,7 +278,8 @@ fn a_flipped_bit_of_a_log_is_named() {
     let (store, _) = open(folder.path());
     let error = store.log("log").unwrap_err();
     assert!(matches!(error, LogError::Corrupt { offset: 54, .. }), "{error}");
-    assert!(error.to_string().contains("logs/log.log is corrupt at byte 54"), "{error}");
+    let message = error.to_string().replace(std::path::MAIN_SEPARATOR, "/");
+    assert!(message.contains("logs/log.log is corrupt at byte 54"), "{error}");
     commit(&store, b"a", Durability::Synced).unwrap();
 }
 
