@@ -20,7 +20,11 @@ compile() {
 compile_for_linux() {
     local path=$PATH
     # A standard library fits only the compiler that it was built with.
-    has_std "$target" || path=$(conda_tools "rust-1.94-$cpu" rust=1.94 "rust-std-$target"):$path
+    if ! has_std "$target"; then
+        path=$(conda_tools "rust-1.94-$cpu" rust=1.94 "rust-std-$target"):$path
+        # conda-forge's is 1.94.0, and alloy asks for 1.94.1.
+        set -- "$@" --ignore-rust-version
+    fi
     path=$(zig_tools):$path
     PATH=$path cargo-zigbuild zigbuild "$@" --target "$target.$oldest_glibc"
 }
