@@ -23,7 +23,7 @@ const FIRST_STEP: &str = "\
 const EXAMPLES: &[(&str, &[&str])] = &[
     ("testnet", &["up --detach", "kill 2", "heal", "down"]),
     ("run", &["--preset lan --mesh shop", "--config node.toml"]),
-    ("topic", &["subscribe news", "publish news hello"]),
+    ("topic", &["subscribe news", "publish news"]),
     ("blob", &["add photos --pin mine", "list"]),
     ("space", &["create recipes", "ticket recipes"]),
     ("map", &["put notes shopping tea 1", "scan notes shopping"]),

@@ -106,7 +106,7 @@ mod tests {
     fn all_short_arguments_that_are_accepted_mean_the_same_to_bash() {
         let ascii = (' '..='~').filter(|c| !c.is_alphanumeric() && *c != '|').chain(['a', '\n']);
         let mut arguments = Vec::new();
-        for (alphabet, length) in [(ascii.collect(), 3), ("a '\"\\$\n".to_owned(), 6)] {
+        for (alphabet, length) in [(ascii.collect(), 3), ("a '\"\\$\n".to_owned(), 7)] {
             let longer = |text: String| alphabet.chars().map(move |next| format!("{text}{next}"));
             let grow = |texts: Vec<String>, _| texts.into_iter().flat_map(longer).collect();
             arguments.extend((0..length).fold(vec![String::new()], grow));
