@@ -20,7 +20,7 @@ pub use self::system::{
     FileExt, create_private, create_private_dir, free_space, hold_dir, is_file_name, is_held,
     lock_dir, sync_dir, write_parts_at,
 };
-pub(crate) use self::system::{is_replaced, last_hole, uncache};
+pub(crate) use self::system::{is_replaced, last_hole, rename, uncache};
 
 /// The users that may read a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +63,20 @@ mod tests {
     use std::{fs, thread};
 
     use super::*;
+
+    #[test]
+    fn a_file_is_replaced_though_somebody_is_reading_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("file");
+        fs::write(&path, "old").unwrap();
+        let reader = fs::File::open(&path).unwrap();
+        thread::scope(|scope| {
+            scope.spawn(|| replace(&path, b"new", Readers::Default).unwrap());
+            thread::sleep(std::time::Duration::from_millis(200));
+            assert_eq!(io::read_to_string(reader).unwrap(), "old");
+        });
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+    }
 
     #[test]
     #[cfg_attr(windows, ignore = "needs Unix: file modes")]

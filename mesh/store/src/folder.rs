@@ -304,7 +304,7 @@ impl Folder {
 
     fn write_format(&self, state: &str) -> Result<(), OpenError> {
         let path = self.path.join(FORMAT);
-        replace(&path, format(state).as_bytes(), None).map(drop).or_else(at(&path))
+        replace(&path, format(state).as_bytes(), None).or_else(at(&path))
     }
 }
 
@@ -409,21 +409,35 @@ fn state(folder: &Path) -> Result<State, OpenError> {
 }
 
 /// Replaces a file atomically and durably: after a crash it holds either the old bytes or the new
-/// ones. Returns the new file, positioned at its end.
+/// ones.
 ///
 /// Unlike an `AtomicFile`, the unfinished file has a fixed name, which is recognized after a crash.
-pub(crate) fn replace(path: &Path, bytes: &[u8], faults: Option<&Faults>) -> io::Result<File> {
-    let new = temp_path(path);
-    let mut file = File::create(&new)?;
+pub(crate) fn replace(path: &Path, bytes: &[u8], faults: Option<&Faults>) -> io::Result<()> {
+    write_replacement(path, bytes, faults)?;
+    commit_replacement(path, faults)
+}
+
+/// The first half of [`replace`]. Returns the new file.
+pub(crate) fn write_replacement(
+    path: &Path,
+    bytes: &[u8],
+    faults: Option<&Faults>,
+) -> io::Result<File> {
+    let mut file = File::create(temp_path(path))?;
     file.write_all(bytes)?;
     faults.map_or(Ok(()), Faults::before_sync)?;
     file.sync_all()?;
-    fs::rename(&new, path)?;
+    Ok(file)
+}
+
+/// The second half of [`replace`].
+pub(crate) fn commit_replacement(path: &Path, faults: Option<&Faults>) -> io::Result<()> {
+    files::rename(&temp_path(path), path)?;
     sync_parent(path)?;
     if let Some(faults) = faults {
         faults.on_rewritten(path);
     }
-    Ok(file)
+    Ok(())
 }
 
 /// Whether `name` is one that macOS, Windows, desktops or network storage use for their own files.

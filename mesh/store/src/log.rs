@@ -529,7 +529,10 @@ impl LogFile {
             put_record(&mut chain, &[record], &mut bytes);
         }
         self.note.withdraw().map_err(|error| self.write_error(error))?;
-        self.file = folder::replace(&self.path, &bytes, faults).map_err(|e| self.write_error(e))?;
+        // This closes the old file first: not every file system of Windows replaces an open one.
+        self.file = folder::write_replacement(&self.path, &bytes, faults)
+            .map_err(|error| self.write_error(error))?;
+        folder::commit_replacement(&self.path, faults).map_err(|error| self.write_error(error))?;
         if let Some(spare) = &self.spare {
             spare.replace(&bytes);
         }

@@ -8,7 +8,7 @@ use std::{
 
 use tempfile::TempPath;
 
-use super::{Readers, create_private, parent, sync_dir};
+use super::{Readers, create_private, parent, rename, sync_dir};
 
 /// A file that is written beside its target, and gets the target's name when it is committed. A
 /// crash leaves the target with its old bytes or with all the new ones.
@@ -72,8 +72,9 @@ impl AtomicFile {
     /// Syncs the file, gives it the target's name, and syncs the folder. A file, pipe or symbolic
     /// link of that name is replaced, not written through.
     pub fn commit(self) -> io::Result<()> {
-        let (finished, target) = self.close()?;
-        finished.persist(&target)?;
+        let (mut finished, target) = self.close()?;
+        rename(&finished, &target)?;
+        finished.disable_cleanup(true);
         sync_dir(parent(&target))
     }
 

@@ -43,6 +43,11 @@ pub fn write_parts_at(
     Ok(())
 }
 
+/// Renames a file, replacing any file of the new name.
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    std::fs::rename(from, to)
+}
+
 /// Makes a folder's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()

@@ -10,6 +10,8 @@ use std::{
     },
     path::Path,
     process::Command,
+    thread,
+    time::Duration,
 };
 
 const FILE_SHARE_READ: u32 = 1;
@@ -18,6 +20,8 @@ const FILE_SHARE_WRITE: u32 = 2;
 const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
 const CREATE_NO_WINDOW: u32 = 0x0800_0000;
 const ERROR_INVALID_FUNCTION: i32 = 1;
+const ERROR_ACCESS_DENIED: i32 = 5;
+const ERROR_SHARING_VIOLATION: i32 = 32;
 
 /// The security ids of a file's owner, of the system and of the administrators.
 const TRUSTED: [&str; 3] = ["S-1-3-4", "S-1-5-18", "S-1-5-32-544"];
@@ -104,6 +108,25 @@ fn restrict(path: &Path, rights: &str) {
              volume"
         );
     }
+}
+
+/// Renames a file, replacing any file of the new name. Waits up to five seconds for a reader, such
+/// as a virus scanner, that keeps Windows from doing so.
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    for _ in 0..250 {
+        match fs::rename(from, to) {
+            Err(error)
+                if matches!(
+                    error.raw_os_error(),
+                    Some(ERROR_ACCESS_DENIED | ERROR_SHARING_VIOLATION)
+                ) =>
+            {
+                thread::sleep(Duration::from_millis(20));
+            }
+            renamed => return renamed,
+        }
+    }
+    fs::rename(from, to)
 }
 
 /// Makes a folder's entries durable.
