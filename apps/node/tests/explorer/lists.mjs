@@ -56,6 +56,10 @@ export async function checkLists(browser, aether) {
   });
 
   await reads("#notice", "doesn't answer");
+  const notYet = { status: 404, json: { detail: "ledger not found" } };
+  await page.route("**/v1/ledgers/**", (route) => route.fulfill(notYet));
+  await reads("#notice", "The node says");
+  await page.unrouteAll();
   await withChain(
     aether,
     [],

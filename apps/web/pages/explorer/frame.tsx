@@ -46,7 +46,8 @@ export async function watchNode({ signal, notify, reload }: Visit, check: () => 
     } catch (error) {
       if (signal.aborted) return;
       const isRefusal = error instanceof Refused;
-      if (isRefusal && [401, 404].includes(error.status)) return reload();
+      // A 404 may pass: a node that restarts answers before it has its ledger again.
+      if (isRefusal && error.status === 401) return reload();
       wasDown = true;
       const what = isRefusal ? `The node says: ${error.message}.` : "The node doesn't answer.";
       notify(`${what} This page may be out of date.`);
