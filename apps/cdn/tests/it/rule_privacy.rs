@@ -143,8 +143,18 @@ async fn private_headers_and_revalidations_outlast_a_rule() {
     let (one, _) = TestEdge::new("cdn private parts", None).await;
     let next = Arc::new(Mutex::new((200, "")));
     let said = next.clone();
+    let last_whole = Mutex::new((200, ""));
     let edge = one.edge.with_origin(MockOrigin::new(move |request| {
-        let (status, said) = *said.lock().unwrap();
+        let mut answer = *said.lock().unwrap();
+        let mut last_whole = last_whole.lock().unwrap();
+        // A visitor can have the last byte before the edge has seen the body end. Until then the
+        // edge asks without a validator, and no origin answers that with 304.
+        match answer.0 {
+            200 => *last_whole = answer,
+            304 if !request.headers().contains_key("if-none-match") => answer = *last_whole,
+            _ => {}
+        }
+        let (status, said) = answer;
         let who = visitor(request);
         Ok(response(status, &format!("etag: \"1\"\nx-user: {who}\n{said}"), who))
     }));
