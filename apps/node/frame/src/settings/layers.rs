@@ -167,7 +167,7 @@ pub enum SettingsError {
         message: String,
     },
     /// There is no home folder to derive the data folder from.
-    #[error("no default data folder: HOME is not set; choose a folder with --data")]
+    #[error("no default data folder: your home folder is unknown; choose a folder with --data")]
     NoHome,
 }
 

@@ -27,7 +27,7 @@ impl KeyFlag {
     pub(super) fn path(&self) -> anyhow::Result<PathBuf> {
         let default = || Some(system::config_home()?.join("aether").join("job.key"));
         let path = self.job_key.clone().map(expand_home).or_else(default);
-        path.context("no default key file: HOME is not set; choose a file with --job-key")
+        path.context("no default key file: your home folder is unknown; choose one with --job-key")
     }
 
     /// Reads the key, if there is one.
