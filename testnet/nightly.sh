@@ -13,7 +13,8 @@
 #             tests that `cargo test` leaves out as long
 #   values    100,000 values of each kind, written and read through each pair of APIs; and 5,000 payments
 #             while nodes are killed and answers lost; and 10,000 pages from an edge that lies;
-#             and 100,000 exchanges in which no visitor sees anything of another
+#             and 100,000 exchanges in which no visitor sees anything of another;
+#             and each role's rights in a closed mesh
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
 #             and 160 of a ledger's node, one at each step to the disk; and ten minutes of
 #             a group at full load; validators on full disks
@@ -45,6 +46,7 @@
 #             and 200 of edges whose visitors follow DNS; and 200 of private spaces
 #   upgrade   five nodes go from the last release to today's under load, and one back
 #   packages  the portable program, each package, the image, the Compose file and the chart
+#   judges    all of CI's judges, of which one run of CI has only a share
 #   api       whether the libraries' public API still has all of the last release's
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS

@@ -34,7 +34,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-      - run: .ci/run
+      - run: .ci/run --all
       - uses: actions/upload-artifact@v4
         if: always()
         with:

@@ -2,7 +2,7 @@
 # Sourced by nightly.sh: the checks of each part. A short run leaves out what CI runs anyway.
 
 parts=(seeds model values kills spaces store queue jobs evm web tour manual networks systems compat
-    api soak chaos upgrade packages fuzz mutants bench)
+    api soak chaos upgrade packages judges fuzz mutants bench)
 
 # CI ends with one of these short checks. Each must have fixed seeds, take at most about two minutes,
 # and compile nothing after `cargo test --workspace`.
@@ -28,7 +28,7 @@ part_model() {
     full states tests --workspace --test model --
     brief states tests --workspace --test model -- somebody_restarts
     full ignored tests --workspace --tests -- --ignored \
-        --skip={networks::,two_views_of_which_a_liar,somebody_restarts}
+        --skip={networks::,two_views_of_which_a_liar,somebody_restarts,each_role_may_do}
 }
 
 part_values() {
@@ -37,6 +37,7 @@ part_values() {
     check payments AETHER_PAYMENTS="$(size 5000 200)" tests --workspace --test it -- each_payment
     check pages AETHER_PAGES="$(size 10000 2000)" tests --workspace --test it -- tampering::
     check privacy AETHER_SEEDS="$(size 100 20)" tests --workspace --test it -- privacy::
+    check roles tests --workspace --test it -- each_role_may_do
 }
 
 part_kills() {
@@ -172,6 +173,8 @@ part_packages() {
     full all deploy/tests/run.sh all
     brief debian deploy/tests/debian.sh
 }
+
+part_judges() { check all .ci/run judges; }
 
 part_fuzz() {
     check decoders ${short:+AETHER_FUZZ_SEED=1} \

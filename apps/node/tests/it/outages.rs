@@ -356,7 +356,7 @@ async fn a_wiped_validator_of_an_idle_group_votes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(windows, ignore = "needs Unix: signals")]
+#[ignore = "long: takes minutes beside other tests"]
 async fn a_quorum_that_started_over_is_found_out_and_the_survivor_restores_the_group() {
     let (mut nodes, ticket) = group("outages-fork", 4).await;
     for _ in 0..60 {

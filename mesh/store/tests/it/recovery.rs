@@ -158,6 +158,7 @@ fn flip_bits(whole: &Path, file: &Path, rows: &Rows) -> usize {
 }
 
 #[test]
+#[ignore = "long: opens a store for each flipped bit"]
 fn a_flipped_bit_of_any_file_is_found_and_what_it_leaves_is_saved() {
     let whole = tempfile::tempdir().unwrap();
     let rows = filled(whole.path());

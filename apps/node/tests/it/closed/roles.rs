@@ -370,6 +370,7 @@ async fn pause() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: nine nodes need all cores"]
 async fn each_role_may_do_what_the_docs_say() {
     let table = table();
     let (header, rows) = table.split_first().unwrap();
