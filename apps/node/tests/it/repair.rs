@@ -424,3 +424,35 @@ async fn a_group_or_ledger_that_fails_to_open_makes_the_node_unready() {
         assert!(ok(&node, "status").contains("stopped on this node: "), "{kind}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
+async fn a_lone_node_loses_nothing_of_compacted_spaces() {
+    let run = |node: &Node, command: &str| {
+        let done = output(&mut node.aether(&Vec::from_iter(command.split(' '))));
+        assert!(done.status.success(), "{command}: {}", stderr(&done));
+        stdout(&done)
+    };
+    let spaces = [("plain", ""), ("sealed", " --access private")];
+    let contents = |node: &Node| spaces.map(|(space, _)| run(node, &format!("map scan {space} m")));
+    let mut node = Node::start("compacted", &[]).await;
+    for (space, flags) in spaces {
+        run(&node, &format!("space create {space}{flags}"));
+        for puts in [["a 1", "b 1", "a 2"], ["c 1", "b 2", "c 2"]] {
+            for put in puts {
+                run(&node, &format!("map put {space} m {put}"));
+            }
+            run(&node, &format!("space compact {space}"));
+        }
+    }
+    let before = contents(&node);
+    node.program.signal("TERM");
+    node.program.ended().await;
+
+    let report: Value = serde_json::from_str(&run(&node, "repair -o json")).unwrap();
+    for space in report["spaces"].as_array().unwrap() {
+        assert!(space["lost"] == 0 && space["waiting"] == 0, "{report}");
+    }
+    let node = Node::start_in(node.home, "compacted", &[]).await;
+    assert_eq!(contents(&node), before);
+}

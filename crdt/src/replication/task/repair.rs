@@ -204,7 +204,9 @@ impl<'a> SpaceRepair<'a> {
         self.replay_staged(&rows, staged)
     }
 
-    /// Offers entries in order, and retries rejected ones until no more are accepted.
+    /// Offers entries in order, and retries rejected ones until no more are accepted. An entry
+    /// without its payload is retried too: it is only lost if no owner turns out to have discarded
+    /// the payload.
     fn replay(
         &mut self,
         rows: &SpaceStore,
@@ -215,10 +217,22 @@ impl<'a> SpaceRepair<'a> {
         loop {
             let (before, mut left) = (self.done.entries, Vec::new());
             let (mut some, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
+            let mut unreadable = 0;
             for entry in found {
                 progress(RepairProgress { name: &self.done.name, done, of });
                 done = of.min(done + 1);
-                let Some(record) = self.record(rows, &entry) else { continue };
+                let mut record = self.record(rows, &entry);
+                if record.is_none() && !records.is_empty() {
+                    // The owner's discard may be in this batch.
+                    bytes = 0;
+                    self.replay_batch(&mut some, std::mem::take(&mut records), &mut left)?;
+                    record = self.record(rows, &entry);
+                }
+                let Some(record) = record else {
+                    unreadable += 1;
+                    left.push(entry);
+                    continue;
+                };
                 if let Record::Entry { header, payload } = &record {
                     bytes += header.len() + payload.len();
                 }
@@ -231,28 +245,25 @@ impl<'a> SpaceRepair<'a> {
             }
             self.replay_batch(&mut some, records, &mut left)?;
             if self.done.entries == before || left.is_empty() {
-                self.done.left += left.len() as u64;
+                self.done.lost += unreadable;
+                self.done.left += left.len() as u64 - unreadable;
                 return Ok(());
             }
             found = left;
         }
     }
 
-    /// Reads an entry's record, or counts the entry as lost.
-    fn record(&mut self, rows: &SpaceStore, entry: &SalvagedEntry) -> Option<Record> {
+    /// Reads an entry's record, unless its header or a payload that it needs is missing.
+    fn record(&self, rows: &SpaceStore, entry: &SalvagedEntry) -> Option<Record> {
         let value = rows.get(&entry.row).ok().flatten();
-        let left = value.and_then(|value| salvage::read(&entry.row, &value));
-        let record = match left {
+        match salvage::read(&entry.row, &value?) {
             Some(Salvaged::Entry { position, header }) => {
                 let entries = self.replica.book();
                 let gone = |header: &Header| entries.is_discarded(&header.feed(), header.number());
-                salvage::entry(rows, position, header, gone).ok()
+                salvage::entry(rows, position, header, gone).ok().flatten()
             }
             _ => None,
-        };
-        let record = record.flatten();
-        self.done.lost += u64::from(record.is_none());
-        record
+        }
     }
 
     /// Offers a batch. If some entries are rejected, offers them one by one to find out which.
