@@ -176,12 +176,15 @@ async fn a_restore_is_whole_or_leaves_nothing() {
     let home = home.path();
     let folder = data(home);
     fs::create_dir_all(folder.join("lost+found")).unwrap();
+    for no_data in [".lock", ".DS_Store"] {
+        fs::write(folder.join(no_data), "").unwrap();
+    }
     for (bad, why) in [(&bytes[..bytes.len() / 2], "truncated"), (&altered[..], "damaged")] {
         fs::write(home.join("bad"), bad).unwrap();
         for verb in ["verify", "restore"] {
             assert!(failure(&backup(home, verb, &home.join("bad")), 1).contains(why));
         }
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 3);
     }
 
     // What a killed restore leaves is replaced, and a finished one isn't.

@@ -22,6 +22,10 @@ use super::{
 };
 use crate::maintenance::start::{KEY, UNFINISHED};
 
+/// What an empty data folder may have: the system's own files, and what a restore makes first. On
+/// Windows, the folder's lock is a file.
+const NO_DATA: [&str; 5] = ["lost+found", ".DS_Store", "desktop.ini", ".lock", UNFINISHED];
+
 pub(super) fn restore(input: impl Read, data: &Path, how: Restored) -> anyhow::Result<Summary> {
     files::create_private_dir(data)?;
     check_empty(data)?;
@@ -56,7 +60,7 @@ fn check_empty(data: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(data)? {
         let name = entry?.file_name();
         ensure!(
-            name == "lost+found" || name == UNFINISHED,
+            NO_DATA.iter().any(|other| name == *other),
             "the folder is not empty, it has {name:?}: empty it, or choose another with --data"
         );
     }
