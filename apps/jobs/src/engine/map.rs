@@ -1,7 +1,7 @@
 //! Runs a map on a split.
 
 use std::{
-    io::{BufRead as _, BufReader, Read, Write},
+    io::{BufRead as _, BufReader, Cursor, Read, Write},
     path::Path,
 };
 
@@ -213,18 +213,16 @@ impl Mapper<'_> {
                     *lines += count_lines(block);
                     Ok(block.len())
                 };
-                LineReader::new(text).blocks(words)
+                LineReader::new(without_mark(piece, text)?).blocks(words)
             }
             Map::Grep(pattern) => {
                 let regex = match &self.regex {
                     Some(regex) => regex,
                     None => self.regex.insert(Regex::new(pattern).map_err(TaskError::permanent)?),
                 };
-                each_line(
-                    text,
-                    lines,
-                    |line| if regex.is_match(line) { sink.line(line) } else { Ok(()) },
-                )
+                each_line(without_mark(piece, text)?, lines, |line| {
+                    if regex.is_match(line) { sink.line(line) } else { Ok(()) }
+                })
             }
             Map::Columns(_) => {
                 columns::map(self.task, piece, top, text, lines, sink, &mut self.report)
@@ -330,4 +328,17 @@ fn copy(from: impl Read, to: &mut ScratchWriter) -> Result<(u64, u8)> {
         from.consume(length);
     }
     Ok((lines, last))
+}
+
+/// Skips a file's byte order mark, which would become part of its first word.
+fn without_mark(piece: &Piece, mut text: impl Read) -> Result<impl Read> {
+    let mut start = if piece.range.start == 0 { read_start(&mut text, 3)? } else { Vec::new() };
+    match start[..] {
+        [0xef, 0xbb, 0xbf] => start.clear(),
+        [0xff, 0xfe, _] | [0xfe, 0xff, _] => {
+            return Err(TaskError::permanent("the text is in UTF-16: save it as UTF-8"));
+        }
+        _ => {}
+    }
+    Ok(Cursor::new(start).chain(text))
 }

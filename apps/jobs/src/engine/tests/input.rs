@@ -21,6 +21,19 @@ fn lines_keep_their_bytes_and_order_wherever_they_are_cut() {
 }
 
 #[test]
+fn a_byte_order_mark_is_no_part_of_a_word_or_a_match() {
+    for map in [Map::Words, Map::Grep("^to".into())] {
+        let mut job = Fixture::new(map, None).file("a", "\u{feff}to\nto\n");
+        for size in 1..12 {
+            job.program.split_size = size;
+            assert_eq!(job.text(), "to\nto\n");
+        }
+        job.write("a", b"\xff\xfet\0o\0");
+        job.fails_with("UTF-16");
+    }
+}
+
+#[test]
 fn compressed_files_are_read_whole_with_all_members() {
     let zstd = |text: &str| zstd::encode_all(text.as_bytes(), 1).unwrap();
     for bytes in [["a\nb", "c\n"].map(gzip).concat(), ["a\nb", "c\n"].map(zstd).concat()] {
