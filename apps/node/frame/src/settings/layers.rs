@@ -207,12 +207,27 @@ pub(super) fn from_file(path: &Path) -> Result<Vec<Override>, SettingsError> {
         line: line_at(error.span().map_or(0, |span| span.start)),
         message: error.message().to_owned(),
     };
+    if let Some(index) = text.lines().position(has_unescaped_windows_path) {
+        let message = r"in double quotes, \ begins an escape: write a path as 'C:\folder'".into();
+        return Err(SettingsError::Syntax { path: path.to_path_buf(), line: index + 1, message });
+    }
     let values: toml::Table = text.parse().map_err(syntax)?;
     let spans = DeTable::parse(&text).map_err(syntax)?;
     let mut given = Vec::new();
     let origin = |offset| format!("{}:{}", path.display(), line_at(offset));
     flatten(&values, spans.get_ref(), "", &origin, &mut given);
     Ok(given)
+}
+
+/// Whether a line has a value such as `"C:\temp"`, which TOML would read as having a tab.
+fn has_unescaped_windows_path(line: &str) -> bool {
+    let Some((key, value)) = line.split_once('=') else { return false };
+    match value.trim_start_matches([' ', '[']).as_bytes() {
+        [b'"', drive, b':', b'\\', next, ..] => {
+            drive.is_ascii_alphabetic() && *next != b'\\' && !key.contains('#')
+        }
+        _ => false,
+    }
 }
 
 /// Walks a table and its spans in parallel, collecting non-table values and empty tables.
@@ -282,4 +297,24 @@ fn is_service_link(rest: &str, services: &[&str]) -> bool {
     let mut endings =
         services.iter().filter_map(|service| rest.strip_prefix(service)).chain([rest]);
     endings.any(|end| end == "PORT" || end.starts_with("PORT_") || end.starts_with("SERVICE_"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_windows_path_is_refused_only_where_toml_would_misread_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text| {
+            std::fs::write(&file, text).unwrap();
+            from_file(file.path()).map(drop).map_err(|error| error.to_string())
+        };
+        for text in [r#"data = "C:\temp\node""#, r#"data="d:\Users\me""#] {
+            assert!(read(text).unwrap_err().contains("begins an escape"), "{text}");
+        }
+        for text in [r"data = 'C:\temp'", r#"data = "C:\\temp""#, r#"# data = "C:\temp""#] {
+            read(text).unwrap();
+        }
+    }
 }
