@@ -31,11 +31,12 @@ check_jobs() {
 
 check_programs() {
     local node=(--data 'my net/node1') testnet=(testnet --dir 'my net')
-    printf '@ping -n 600 127.0.0.1\r\n' >linger.cmd
+    printf '@ping.exe -n 600 127.0.0.1\r\n' >linger.cmd
     check_jobs
 
     # The pipe must close, although the testnet stays up.
     windows "${testnet[@]}" up --nodes 1 --port 0 --detach | timeout 300 cat >up.log
+    runs aether.exe || fail "the testnet's processes aren't seen"
     grep -q Invoke-Expression up.log || fail "the advice isn't for PowerShell"
     wine "$exe" "${node[@]}" queue work fruit -- find apple </dev/null >worker.log 2>&1 &
     windows "${node[@]}" queue push fruit $'pear\napple\n' --wait 60s >result.log

@@ -40,17 +40,21 @@ export WINEPREFIX=$scratch/prefix WINEDEBUG=-all LC_ALL=C.UTF-8
 export WINEDLLOVERRIDES='mscoree,mshtml,winemenubuilder.exe,winedbg.exe='
 mkdir "$WINEPREFIX"
 trap 'stop_all; wineserver --kill && wineserver --wait; rm -rf "$scratch"' EXIT
-wineserver --persistent
 wine wineboot --init >"$scratch/wine.log" 2>&1
+wineserver --kill && wineserver --wait
+# Otherwise every command would start Wine's services anew, and they would hold its output open.
+wineserver --persistent 2>/dev/null
+wine wineboot >"$scratch/wine.log" 2>&1
 dll=$WINEPREFIX/drive_c/windows/system32/bcryptprimitives.dll
 [[ -e $dll ]] || x86_64-w64-mingw32-gcc -Wall -Werror -shared "$here/prng.c" -ladvapi32 -o "$dll"
 
-windows() { timeout 600 wine "$exe" "$@" </dev/null; }
+windows() { timeout 1800 wine "$exe" "$@" </dev/null; }
 
-# none_runs NAME: succeeds if no process of this name is left in our prefix.
+# none_runs NAME: succeeds if no process in our prefix has this name in its command line. Wine names
+# the process itself after its main thread.
 none_runs() {
     local pid
-    for pid in $(pgrep -x "$1"); do
+    for pid in $(pgrep -f "$1"); do
         ! grep -qsxzF "WINEPREFIX=$WINEPREFIX" "/proc/$pid/environ" || return 1
     done
 }
