@@ -79,7 +79,6 @@ fn shown_patterns(text: &str) -> Vec<&str> {
 }
 
 #[test]
-#[ignore = "some pages still show patterns; run this to list them"]
 fn examples_show_real_output() {
     let mut found = Vec::new();
     for (name, text) in pages(&root()) {
