@@ -1,6 +1,6 @@
 //! File operations that differ between operating systems, and atomic writes.
 //!
-//! A file is synced by [`std::fs::File::sync_all`] everywhere: that is `fsync` on Linux,
+//! A file is synced by [`File::sync_all`] everywhere: that is `fsync` on Linux,
 //! `F_FULLFSYNC` on macOS and `FlushFileBuffers` on Windows, which all reach the medium.
 
 mod atomic;
@@ -9,6 +9,7 @@ mod atomic;
 mod system;
 
 use std::{
+    fs::File,
     io::{self, Write as _},
     path::Path,
 };
@@ -18,9 +19,9 @@ use tempfile::TempDir;
 pub use self::atomic::AtomicFile;
 pub use self::system::{
     FileExt, create_private, create_private_dir, free_space, hold_dir, is_file_name, is_held,
-    lock_dir, sync_dir, write_parts_at,
+    lock_dir, rename, sync_dir, write_parts_at,
 };
-pub(crate) use self::system::{is_replaced, last_hole, rename, uncache};
+pub(crate) use self::system::{is_replaced, last_hole, uncache};
 
 /// The users that may read a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,30 @@ pub fn temporary_dir(prefix: &str) -> io::Result<TempDir> {
     builder.prefix(prefix).tempdir()
 }
 
+/// Refuses a name that no file can have. On Windows, `NUL` names a device in every folder.
+pub fn check_name(path: &Path) -> io::Result<()> {
+    match path.file_name() {
+        Some(name) if !is_file_name(&name.to_string_lossy()) => Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "this system reserves the name or one of its characters; choose another",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Creates one of several files with different names in a new folder. Fails if the file system
+/// takes two of the names for one, as those of macOS and Windows do with `a` and `A`.
+pub fn create_distinct(path: &Path) -> io::Result<File> {
+    File::create_new(path).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => io::Error::new(
+            error.kind(),
+            "another file's name differs from it only in case or in the encoding of accents: use a \
+             case-sensitive file system, or rename one at the source",
+        ),
+        _ => error,
+    })
+}
+
 /// Writes a file, atomically and durably: a crash leaves the old bytes or the new ones.
 pub fn replace(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
     let mut new = AtomicFile::create(path, readers)?;
@@ -65,11 +90,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn names_that_the_file_system_confuses_never_share_a_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = folder.path().join("caf\u{e9}");
+        create_distinct(&first).unwrap().write_all(b"first").unwrap();
+        for name in ["caf\u{e9}", "CAF\u{c9}", "cafe\u{301}"] {
+            if let Err(error) = create_distinct(&folder.path().join(name)) {
+                assert!(error.to_string().contains("only in case"), "{error}");
+            }
+            assert_eq!(fs::read(&first).unwrap(), b"first");
+        }
+    }
+
+    #[test]
     fn a_file_is_replaced_though_somebody_is_reading_it() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         fs::write(&path, "old").unwrap();
-        let reader = fs::File::open(&path).unwrap();
+        let reader = File::open(&path).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| replace(&path, b"new", Readers::Default).unwrap());
             thread::sleep(std::time::Duration::from_millis(200));

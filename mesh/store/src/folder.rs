@@ -237,7 +237,7 @@ impl Folder {
                 let mut names = (1_u64..).map(|n| strays.join(format!("{n}-{}", name.display())));
                 let to = names.find(|to| !to.exists()).expect("some numbered file name is unused");
                 fs::create_dir_all(&strays).or_else(at(&strays))?;
-                fs::rename(&path, &to).or_else(at(&path))?;
+                files::rename(&path, &to).or_else(at(&path))?;
                 let (from, to) = (path.display(), to.display());
                 tracing::warn!(%from, %to, "moved an unexpected file out of the store");
             } else if entry.file_type().or_else(at(&path))?.is_dir() {

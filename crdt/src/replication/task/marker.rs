@@ -12,6 +12,7 @@ use std::{
 };
 
 use aether_core::{Domain, Hash};
+use aether_store::files;
 
 use crate::replication::proto::lineage::Mark;
 
@@ -66,7 +67,7 @@ impl Marker {
         }
         let [from, to] =
             [self.mark.commits, commits].map(|n| self.folder.join(name(self.mark.id, n)));
-        fs::rename(&from, to).inspect_err(|_| drop(fs::remove_file(&from)))?;
+        files::rename(&from, &to).inspect_err(|_| drop(fs::remove_file(&from)))?;
         self.mark.commits = commits;
         Ok(())
     }

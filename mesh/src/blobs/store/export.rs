@@ -7,7 +7,9 @@ use std::{
 };
 
 use aether_core::BlobId;
-use aether_store::files::{AtomicFile, Readers, is_file_name, parent, sync_dir};
+use aether_store::files::{
+    AtomicFile, Readers, create_distinct, is_file_name, parent, rename, sync_dir,
+};
 
 use super::{
     BlobStore, Progress,
@@ -72,7 +74,7 @@ impl BlobStore {
             }
             let target = new.path().join(name);
             create_parents(new.path(), name, &mut folders)?;
-            let file = File::create_new(&target).map_err(FileError::at(target.clone()))?;
+            let file = create_distinct(&target).map_err(FileError::at(target.clone()))?;
             let written = write_out(&mut reader, &file, &target, &mut |bytes| {
                 progress(done + bytes);
             });
@@ -151,7 +153,7 @@ fn create_parents(root: &Path, name: &str, made: &mut Vec<PathBuf>) -> Result<()
 
 /// Renames a finished folder into place. The OS refuses to replace anything but an empty folder.
 fn persist_folder(new: tempfile::TempDir, path: &Path) -> Result<(), ExportError> {
-    match fs::rename(new.path(), path) {
+    match rename(new.path(), path) {
         Ok(()) => {
             // The folder was renamed, so there is nothing to clean up.
             let _ = new.keep();

@@ -186,7 +186,7 @@ impl Folder {
     /// at once; the space is freed when the result is dropped.
     pub(super) fn trash(&self, id: &BlobId, kind: Kind) -> io::Result<Option<TrashedFile>> {
         let path = self.temporary_name();
-        match fs::rename(self.file(id, kind), &path) {
+        match files::rename(&self.file(id, kind), &path) {
             Ok(()) => Ok(Some(TrashedFile(path))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -227,7 +227,7 @@ impl TempFile {
 
     /// Renames the file to `to`, replacing any existing file. Sync the data first.
     pub(super) fn rename(mut self, to: &Path) -> Result<(), FileError> {
-        fs::rename(self.path(), to).map_err(FileError::at(to.to_owned()))?;
+        files::rename(self.path(), to).map_err(FileError::at(to.to_owned()))?;
         self.path = None;
         Ok(())
     }
@@ -347,6 +347,6 @@ fn write_format(folder: &Path) -> io::Result<()> {
     let mut file = File::create(&new)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    fs::rename(&new, &path)?;
+    files::rename(&new, &path)?;
     files::sync_dir(folder)
 }

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use aether_store::files::{FileExt as _, write_parts_at};
+use aether_store::files::{FileExt as _, rename, write_parts_at};
 
 use super::{
     bitmap,
@@ -193,7 +193,7 @@ impl BlobGuard {
             return Ok(());
         }
         let (from, to) = (self.path(Kind::Part), self.path(Kind::Complete));
-        fs::rename(from, &to).map_err(FileError::at(to))?;
+        rename(&from, &to).map_err(FileError::at(to))?;
         self.mark_complete(&mut inner, size, reservation);
         drop(inner);
         self.on_complete()
@@ -249,7 +249,7 @@ impl BlobGuard {
         outboard.rename(&self.path(Kind::Tree))?;
         self.write_bitmap(part)?;
         let (from, to) = (self.path(Kind::Complete), self.path(Kind::Part));
-        fs::rename(from, &to).map_err(FileError::at(to))
+        rename(&from, &to).map_err(FileError::at(to))
     }
 
     /// Verifies all groups marked as held, if the machine rebooted since they were written.

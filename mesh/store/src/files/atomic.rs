@@ -8,7 +8,7 @@ use std::{
 
 use tempfile::TempPath;
 
-use super::{Readers, create_private, parent, rename, sync_dir};
+use super::{Readers, check_name, create_private, parent, rename, sync_dir};
 
 /// A file that is written beside its target, and gets the target's name when it is committed. A
 /// crash leaves the target with its old bytes or with all the new ones.
@@ -43,6 +43,7 @@ pub struct AtomicFile {
 impl AtomicFile {
     /// Starts an empty file that will be named `target`, in a folder that must exist.
     pub fn create(target: &Path, readers: Readers) -> io::Result<Self> {
+        check_name(target)?;
         let create = |path: &Path| match readers {
             Readers::Owner => create_private(path),
             Readers::Default => File::create_new(path),

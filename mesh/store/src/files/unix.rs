@@ -43,8 +43,8 @@ pub fn write_parts_at(
     Ok(())
 }
 
-/// Renames a file, replacing any file of the new name.
-pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+/// Renames a file or a folder, replacing any file of the new name.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::rename(from, to)
 }
 

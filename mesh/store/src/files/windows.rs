@@ -110,9 +110,9 @@ fn restrict(path: &Path, rights: &str) {
     }
 }
 
-/// Renames a file, replacing any file of the new name. Waits up to five seconds for a reader, such
-/// as a virus scanner, that keeps Windows from doing so.
-pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+/// Renames a file or a folder, replacing any file of the new name. Waits up to five seconds for a
+/// reader, such as a virus scanner, that keeps Windows from doing so.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     for _ in 0..250 {
         match fs::rename(from, to) {
             Err(error)

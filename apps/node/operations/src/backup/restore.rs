@@ -48,7 +48,7 @@ pub(super) fn restore(input: impl Read, data: &Path, how: Restored) -> anyhow::R
     }
     files::sync_dir(data)?;
     for entry in fs::read_dir(&new)?.collect::<io::Result<Vec<_>>>()? {
-        fs::rename(entry.path(), data.join(entry.file_name()))?;
+        files::rename(&entry.path(), &data.join(entry.file_name()))?;
     }
     files::sync_dir(data)?;
     fs::remove_dir(&new)?;

@@ -281,7 +281,7 @@ fn unused_path(data: &Path) -> PathBuf {
 
 /// Renames a folder durably.
 fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let renamed = fs::rename(from, to).and_then(|()| files::sync_dir(files::parent(to)));
+    let renamed = files::rename(from, to).and_then(|()| files::sync_dir(files::parent(to)));
     renamed.with_context(|| format!("can't rename {} to {}", from.display(), to.display()))
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use aether_node_api::diagnostics::{AuditEntry, AuditKind};
-use aether_store::files::{create_private, create_private_dir, parent, sync_dir};
+use aether_store::files::{create_private, create_private_dir, parent, rename, sync_dir};
 use clap::ValueEnum as _;
 
 /// An upper bound of a line's length.
@@ -29,7 +29,7 @@ pub(super) fn append(data: &Path, entry: &AuditEntry, max_size: u64) -> io::Resu
     line.push(b'\n');
     match fs::metadata(&current) {
         Ok(file) if file.len() + (line.len() as u64) < max_size / 2 => {}
-        Ok(_) => fs::rename(&current, older).and_then(|()| create(&current))?,
+        Ok(_) => rename(&current, &older).and_then(|()| create(&current))?,
         Err(_) => create(&current)?,
     }
     let mut file = File::options().read(true).append(true).open(&current)?;

@@ -66,6 +66,7 @@ impl Destination {
 
 impl Place {
     fn at(given: &Path) -> anyhow::Result<Self> {
+        files::check_name(given)?;
         let is_folder = given.is_dir() || given.to_string_lossy().ends_with(path::is_separator);
         // Replace what a link points to, not the link.
         let path = given.canonicalize().unwrap_or_else(|_| given.components().collect());
@@ -115,8 +116,9 @@ fn unwritable(path: &Path) -> String {
     format!("can't write the result to {}", path.display())
 }
 
+/// Creates a file in a new folder.
 pub(super) fn create(path: &Path) -> io::Result<Sink> {
-    Ok(Box::new(BufWriter::new(File::create(path)?)))
+    Ok(Box::new(BufWriter::new(files::create_distinct(path)?)))
 }
 
 /// A folder that is being written. It is deleted unless it is committed.
@@ -139,7 +141,7 @@ impl PendingFolder {
         if let Ok(replaced) = fs::metadata(target) {
             fs::set_permissions(self.path(), replaced.permissions())?;
         }
-        fs::rename(self.path(), target)?;
+        files::rename(&self.path(), target)?;
         files::sync_dir(files::parent(target))
     }
 }
