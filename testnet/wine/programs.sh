@@ -23,6 +23,9 @@ check_jobs() {
     printf '@echo %%SystemRoot%%\r\n' >root.cmd
     prints $'red apple\t2' windows "${job[@]}" --map "find 'red ' | find apple" --fold count
     prints 'C:\windows' windows "${job[@]}" --with root.cmd --map ./root
+    prints $'green apple\t1' windows job run 'FRU*.txt' --here --grep green --fold count
+    refused 'reserves the name' "${job[@]}" --fold count --out NUL
+    refused 'write / between folders' job run --on 'logs\*.gz' --fold count
     refused 'status 3' "${job[@]}" --with root.cmd --map 'cmd /c exit 3 | ./root'
     refused 'there is no shell' "${job[@]}" --map 'find red > out'
     refused 'program missing not found' "${job[@]}" --map 'missing | find red'
@@ -34,6 +37,7 @@ check_programs() {
     printf '@ping.exe -n 600 127.0.0.1\r\n' >linger.cmd
     check_jobs
 
+    ! windows testnet --help | grep XDG || fail "the help names folders that Windows lacks"
     # The pipe must close, although the testnet stays up.
     windows "${testnet[@]}" up --nodes 1 --port 0 --detach | timeout 300 cat >up.log
     runs aether.exe || fail "the testnet's processes aren't seen"

@@ -48,7 +48,7 @@ wine wineboot >"$scratch/wine.log" 2>&1
 dll=$WINEPREFIX/drive_c/windows/system32/bcryptprimitives.dll
 [[ -e $dll ]] || x86_64-w64-mingw32-gcc -Wall -Werror -shared "$here/prng.c" -ladvapi32 -o "$dll"
 
-windows() { timeout 1800 wine "$exe" "$@" </dev/null; }
+windows() { timeout --foreground 1800 wine "$exe" "$@" </dev/null; }
 
 # none_runs NAME: succeeds if no process in our prefix has this name in its command line. Wine names
 # the process itself after its main thread.

@@ -159,6 +159,9 @@ impl Job {
              --check, or give the files as local input"
                 .into()
         })?;
+        require(!share.contains('\\'), || {
+            format!("invalid name of a shared folder \"{share}\": write / between folders, not \\")
+        })?;
         let is_below = !share.is_empty() && pattern.split('/').all(|part| part != "..");
         let is_short = share.len() + pattern.len() < 1024;
         require(is_below && is_short && glob::Pattern::new(pattern).is_ok(), || {

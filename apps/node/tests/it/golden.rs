@@ -96,6 +96,7 @@ pub(crate) fn subcommands(help: &str) -> Vec<String> {
 fn signature(entry: &str) -> String {
     let (syntax, help) = entry.split_once("  ").unwrap_or((entry, ""));
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
+    let help = help.replace(r"%LOCALAPPDATA%\", "$XDG_DATA_HOME/");
     let mut signature = syntax.to_owned();
     for (note, _) in help.split('[').filter_map(|rest| rest.split_once(']')) {
         // A default that consists of several words is a description, not a literal value.

@@ -216,7 +216,11 @@ impl From<Eviction> for aether_mesh::blobs::Eviction {
 pub(super) const KEYS: &[Key] = &[
     key(
         "data",
-        "Folder for the key and state. Default: $XDG_DATA_HOME/aether or ~/.local/share/aether.",
+        if cfg!(windows) {
+            r"Folder for the key and state. Default: %LOCALAPPDATA%\aether."
+        } else {
+            "Folder for the key and state. Default: $XDG_DATA_HOME/aether or ~/.local/share/aether."
+        },
         "\"/var/lib/aether\"",
     ),
     key(

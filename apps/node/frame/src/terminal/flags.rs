@@ -18,6 +18,10 @@ const MAX_TIME: Duration = Duration::from_secs(10_000 * 31_557_600);
 pub struct Common {
     /// Config file [default: $XDG_CONFIG_HOME/aether/config.toml, if it exists]
     #[arg(long, global = true, value_name = "FILE", env = "AETHER_CONFIG")]
+    #[cfg_attr(
+        windows,
+        arg(help = r"Config file [default: %APPDATA%\aether\config.toml, if it exists]")
+    )]
     pub config: Option<PathBuf>,
     /// Data folder, which holds the node's key and state
     #[arg(long, global = true, value_name = "FOLDER")]

@@ -11,6 +11,10 @@ use super::{control::check_delay, layout::MAX_NODES, shell::Shell};
 pub struct Testnet {
     /// The testnet's folder [default: $XDG_DATA_HOME/aether-testnet]
     #[arg(long, global = true, value_name = "FOLDER", env = "AETHER_TESTNET")]
+    #[cfg_attr(
+        windows,
+        arg(help = r"The testnet's folder [default: %LOCALAPPDATA%\aether-testnet]")
+    )]
     pub(super) dir: Option<PathBuf>,
     #[command(subcommand)]
     pub command: TestnetCommand,

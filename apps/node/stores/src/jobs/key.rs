@@ -15,6 +15,10 @@ const VARIABLE: &str = "AETHER_JOB_KEY";
 pub struct KeyFlag {
     /// File of your key for jobs [default: aether/job.key in $XDG_CONFIG_HOME]
     #[arg(long, value_name = "FILE", env = VARIABLE, display_order = 899)]
+    #[cfg_attr(
+        windows,
+        arg(help = r"File of your key for jobs [default: aether\job.key in %APPDATA%]")
+    )]
     job_key: Option<PathBuf>,
 }
 

@@ -18,6 +18,7 @@ use aether_node_frame::{
 };
 use aether_store::files;
 use anyhow::{Context as _, ensure};
+use glob::MatchOptions;
 use tempfile::TempDir;
 
 use super::{
@@ -54,7 +55,11 @@ impl LocalFiles {
             local.add_pipe(STDIN.into()).await?;
         }
         for path in &args.input {
-            local.add(link, path.clone()).await?;
+            // The shells of Windows leave wildcards to the program.
+            let paths = if cfg!(windows) { expand_wildcards(path)? } else { vec![path.clone()] };
+            for path in paths {
+                local.add(link, path).await?;
+            }
         }
         if let Some([one, other]) = SourceFile::find_repeated(&local.input) {
             output::note(&format!(
@@ -148,6 +153,24 @@ impl LocalFiles {
     }
 }
 
+/// Expands `*` and `?` as Windows does: case doesn't matter, and brackets stand for themselves.
+fn expand_wildcards(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let pattern = path.to_string_lossy();
+    if !pattern.contains(['*', '?']) || path.exists() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let options = MatchOptions {
+        case_sensitive: false,
+        require_literal_separator: true,
+        require_literal_leading_dot: true,
+    };
+    let found = glob::glob_with(&pattern.replace('[', "[[]"), options)
+        .with_context(|| format!("invalid pattern {pattern}"))?;
+    let found = found.collect::<Result<Vec<_>, _>>()?;
+    ensure!(!found.is_empty(), "no file matches {pattern}; check the pattern");
+    Ok(found)
+}
+
 pub(super) fn temporary_folder() -> anyhow::Result<TempDir> {
     files::temporary_dir("aether-job-").context("can't create a temporary folder; set TMPDIR")
 }
@@ -158,4 +181,23 @@ fn read_collection(blob: &Path) -> io::Result<Option<Vec<BlobFile>>> {
         return Ok(None);
     }
     Ok(Collection::decode(&fs::read(blob)?).ok().as_ref().map(files_of))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcards_ignore_case_brackets_and_hidden_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name| folder.path().join(name);
+        for name in ["a[1].log", "b.LOG", ".c.log", "d.txt"] {
+            fs::write(path(name), "").unwrap();
+        }
+        let expand = |pattern| expand_wildcards(&path(pattern));
+        assert_eq!(expand("*.log").unwrap(), ["a[1].log", "b.LOG"].map(path));
+        assert_eq!(expand("?[1].*").unwrap(), [path("a[1].log")]);
+        assert_eq!(expand("missing").unwrap(), [path("missing")]);
+        assert!(expand("*.csv").unwrap_err().to_string().starts_with("no file matches"));
+    }
 }
