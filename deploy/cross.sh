@@ -32,13 +32,17 @@ install_mingw() {
 }
 
 windows() {
-    local target=x86_64-pc-windows-gnu options=()
+    local target=x86_64-pc-windows-gnu options=() crate
     hash x86_64-w64-mingw32-gcc nasm 2>/dev/null || install_mingw
     if needs_conda_rust "$target"; then
         # conda-forge has no standard library for this target, so it is compiled from its source.
         use_conda_rust
         export RUSTC_BOOTSTRAP=1
         options=(-Zbuild-std)
+        # As in the library that rustup ships, also for a debug build, which would otherwise crawl.
+        for crate in core alloc std compiler_builtins; do
+            options+=(--config "profile.dev.package.$crate.opt-level=3")
+        done
     fi
     export AWS_LC_SYS_PREBUILT_NASM=1
     exec cargo "$1" "${options[@]}" --target "$target" "${@:2}"
