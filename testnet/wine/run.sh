@@ -65,9 +65,10 @@ check_tour() {
     [[ ! $(find "$WINEPREFIX" -name 'aether-tour-*') ]] || fail "the tour has left its folder"
 }
 
+# The skipped test replaces a file that is open, which NTFS allows and Wine 8 doesn't.
 check_tests() {
     CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER=wine cargo_for_windows test --no-fail-fast --tests \
-        -p aether-process -p aether-mesh-store -p aether-crdt
+        -p aether-process -p aether-mesh-store -p aether-crdt -- --skip a_cut_under_commits
 }
 
 cd "$scratch" || exit

@@ -283,7 +283,12 @@ async fn a_lost_copy_is_not_vouched_for_and_is_fetched_again() {
     };
     let delete = || fs::remove_file(&path).unwrap();
     let move_folder = || fs::rename(server.folder(&space), server.data.path().join("x")).unwrap();
-    for lose in [&rot as &dyn Fn(), &delete, &move_folder] {
+    let mut losses = vec![&rot as &dyn Fn(), &delete];
+    // Windows refuses to move a folder that is in use.
+    if cfg!(unix) {
+        losses.push(&move_folder);
+    }
+    for lose in losses {
         files.keep("one").await.unwrap();
         soon(files.synced(1)).await.unwrap();
         lose();

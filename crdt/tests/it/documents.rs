@@ -160,13 +160,15 @@ fn corrupt(data: &Path) {
     let mut tx = strange.transaction();
     tx.put_object(automerge::ROOT, TEXT, automerge::ObjType::Text).unwrap();
     tx.commit();
-    // A process that another test is starting holds a copy of the lock for a moment.
-    let lock = std::fs::File::open(data.join("store/lock")).unwrap();
-    let _ = (0..6_000).find(|_| {
-        std::thread::sleep(Duration::from_millis(10));
-        lock.try_lock().is_ok()
-    });
-    lock.unlock().unwrap();
+    // A process that another test has just forked holds a copy of the lock for a moment.
+    if cfg!(unix) {
+        let lock = std::fs::File::open(data.join("store/lock")).unwrap();
+        let _ = (0..6_000).find(|_| {
+            std::thread::sleep(Duration::from_millis(10));
+            lock.try_lock().is_ok()
+        });
+        lock.unlock().unwrap();
+    }
     let store = Store::open(data.join("store"), Options::default()).unwrap();
     let rows = store.keyspace("spaces").unwrap();
     let mut batch = Batch::new();
