@@ -17,8 +17,8 @@ check_licences "$folder" rtnetlink windows-sys "MinGW-w64's runtime"
 
 # Windows 10 has all of these. It has none of MinGW's, such as libwinpthread-1.dll.
 system='advapi32|api-ms-win-core-.*|bcrypt|bcryptprimitives|combase|crypt32|iphlpapi|kernel32'
-system+='|msvcrt|netapi32|ntdll|ole32|oleaut32|pdh|powrprof|propsys|psapi|secur32|shell32|user32'
-system+='|userenv|ws2_32'
+system+='|ktmw32|msvcrt|netapi32|ntdll|ole32|oleaut32|pdh|powrprof|propsys|psapi|rpcrt4|secur32'
+system+='|shell32|user32|userenv|ws2_32'
 llvm-objdump --private-headers "$program" >headers
 expect 0 "(Windows CUI)" grep ^Subsystem headers
 sed -n 's/.*DLL Name: //p' headers >imports
