@@ -4,8 +4,9 @@
 # Starting a testnet is most of a page's time. With --turn, the README and the pages that need none
 # are typed, and every eighth of the others.
 #
-# Needs Python 3.11 with venv, npm, curl, jq, etcdctl, iproute2 and user namespaces; exits with 77 if the
-# last are missing. The examples use the default ports, so each page has a network of its own.
+# Needs Python 3.11 with venv, npm, curl, jq, etcdctl, openssl, iproute2 and user namespaces; exits
+# with 77 if the last are missing. The examples use the default ports, so each page has a network of
+# its own.
 # AETHER_BUILT names a folder with an `aether` that is built already.
 set -euo pipefail
 if ! unshare -rnpf --mount-proc true 2>/dev/null; then
