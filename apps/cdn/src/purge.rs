@@ -8,7 +8,8 @@ use crate::rules::{addresses::normal, fields::members};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub enum Scope {
-    /// One address: a host and a path with its query, such as `example.org/a?b`.
+    /// One address. An `Edge` takes a path with its query, such as `/a?b`. An `EdgeCache` takes the
+    /// host too, as in `example.org/a?b`.
     Address(String),
     /// All addresses with this prefix.
     Prefix(String),
