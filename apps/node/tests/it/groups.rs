@@ -187,7 +187,7 @@ async fn a_founding_is_given_up_and_a_lost_group_is_restored() {
     done(&nodes[1], &["join", &ticket]);
     until("the founder to know whom to tell", || async {
         let next = nodes[0].client.group_status("never").await.unwrap().group.next;
-        next.is_some_and(|next| next.contains("1 more validators"))
+        next.is_some_and(|next| next.contains("1 more validator to join"))
     })
     .await;
     done(&nodes[0], &["leave", "never"]);

@@ -175,6 +175,7 @@ async fn a_ledger_works_once_joined_and_its_first_ticket_verifies_proofs() {
     let ticket = done(&one, "ledger create coins --validators 2 --fund main=9");
     let joined = run(&other, &format!("ledger join {ticket}"));
     assert!(!stderr(&joined).contains("no member"), "{joined:?}");
+    assert!(stderr(&joined).contains("the id of coins"), "{joined:?}");
     done(&one, "group status coins --wait 30s");
     done(&one, "ledger prove coins main a.proof");
     let verify = format!("ledger verify a.proof --ticket {ticket}");

@@ -117,6 +117,8 @@ async fn join(common: &Common, args: JoinArgs) -> anyhow::Result<()> {
         Output::Json => Ok(output::json(&group)?),
         Output::Table => {
             print_next_step(&group);
+            let until = if group.has_begun { "" } else { ", until it starts" };
+            output::note(&format!("the id of {}{until}:", output::sanitize(&group.name)));
             Ok(output::line(&group.id)?)
         }
     }

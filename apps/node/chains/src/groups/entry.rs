@@ -182,8 +182,9 @@ impl GroupEntry {
                     .into()
             }
             Stage::Gathering { missing } => format!(
-                "waiting for {missing} more validators to join: run `aether group ticket {name}` \
-                 to print the ticket for them"
+                "waiting for {missing} more {} to join: run `aether group ticket {name}` to print \
+                 the ticket for them",
+                if missing == 1 { "validator" } else { "validators" }
             ),
             Stage::Signing { missing } => format!(
                 "waiting for these validators to sign the validator list: {}; they must be running \

@@ -28,6 +28,8 @@ pub struct Facts {
     pub reachability: Option<Reachability>,
     /// The node's addresses that a peer failed to reach.
     pub unreached: Vec<Multiaddr>,
+    /// Whether the node listens, but has no address to give its peers.
+    pub lacks_address: bool,
     pub outward: Egress,
     pub has_ip6: bool,
     pub name_server: NameServer,
@@ -62,6 +64,7 @@ impl Facts {
         Ok(Self {
             reachability,
             unreached,
+            lacks_address: !config.listen.is_empty() && network.addresses.is_empty(),
             outward,
             has_ip6: network.has_ip6,
             name_server: network.name_server,
@@ -191,6 +194,14 @@ fn reach(facts: &Facts) -> Finding {
         Reachability::Unknown if facts.outward.udp == Some(false) => {
             info("reach", "UDP is blocked, so peers connect to this node through a relay", None)
         }
+        Reachability::Unknown if facts.lacks_address => info(
+            "reach",
+            &format!("{says}; the node has no address for its peers, so it is not ready"),
+            Some(
+                "give the node a public address or a relay; on one network use --preset lan, and \
+                 on one machine --preset local",
+            ),
+        ),
         Reachability::Unknown => info("reach", says, None),
     }
 }

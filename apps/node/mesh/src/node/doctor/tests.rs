@@ -54,6 +54,11 @@ fn inbound_reachability_is_reported() {
         facts.unreached = addresses(&["/ip4/203.0.113.10/tcp/4001"]);
     });
     has(&closed, &["couldn't reach /ip4/203.0.113.10/tcp/4001", "firewall"]);
+    let unaddressed = finding_text("reach", false, |facts| {
+        facts.reachability = Some(Reachability::Unknown);
+        facts.lacks_address = true;
+    });
+    has(&unaddressed, &["no address", "not ready", "--preset local"]);
 }
 
 #[test]
