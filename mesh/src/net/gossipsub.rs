@@ -13,6 +13,8 @@
 //!   sends to all its neighbours. A node that is missed asks for the message when a neighbour
 //!   announces it (IHAVE), at the next heartbeat, or else the inbox repairs the gap. A peer
 //!   that has only stock gossipsub is sent every message.
+//! - A full mesh admits one more peer, and drops a random one at the next heartbeat. If it refused,
+//!   four nodes that fill each other's meshes would shut out a fifth for good.
 //! - IHAVE is limited to 700 ids: gossipsub rejects control messages above 16 KiB, which its
 //!   default of 5000 ids exceeds.
 //! - The per-peer queue is bounded in messages: 256, or at most 16 MiB.
@@ -42,7 +44,7 @@ use crate::{
 const MAX_TRANSMIT: usize = 256 * 1024;
 const _: () = assert!(MAX_TRANSMIT >= MAX_PAYLOAD + OVERHEAD + 9 * 1024);
 
-/// Maximum peers with which a node exchanges every message of a topic.
+/// Maximum peers with which a node exchanges every message of a topic, after a heartbeat.
 const MESH_DEGREE: usize = 3;
 
 struct Timing {
@@ -83,7 +85,7 @@ pub(crate) fn behaviour(
         .publish_queue_duration(Duration::from_secs(30))
         .forward_queue_duration(Duration::from_secs(2))
         .mesh_n(MESH_DEGREE)
-        .mesh_n_high(MESH_DEGREE)
+        .mesh_n_high(MESH_DEGREE + 1)
         .mesh_n_low(MESH_DEGREE - 1)
         .mesh_outbound_min(1)
         .retain_scores(1)
@@ -146,30 +148,4 @@ pub(crate) fn topic_score() -> TopicScoreParams {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_preset_is_accepted_upstream() {
-        for preset in [Preset::Local, Preset::Lan, Preset::Internet] {
-            behaviour(preset, 256, &mut Registry::default()).unwrap();
-        }
-        topic_score().validate().unwrap();
-    }
-
-    #[test]
-    fn an_office_behind_one_address_is_not_punished() {
-        let params = peer_score(Preset::Internet, 256);
-        assert!(params.ip_colocation_factor_threshold >= 30.0);
-        assert!(params.ip_colocation_factor_weight < 0.0, "but who takes most places is");
-    }
-
-    #[test]
-    fn ten_forgeries_reach_the_graylist() {
-        let params = topic_score();
-        let penalty = params.invalid_message_deliveries_weight * 10.0 * 10.0;
-        let best = params.first_message_deliveries_weight * params.first_message_deliveries_cap
-            + params.time_in_mesh_weight * params.time_in_mesh_cap;
-        assert!(penalty + best < thresholds().graylist_threshold);
-    }
-}
+mod tests;

@@ -111,7 +111,7 @@ impl Aether {
         let others = self.nodes.len() - 1;
         for (node, topic) in self.nodes.iter().zip(&self.topics) {
             let connected = node.status().await?.connections.iter().filter(|c| c.member).count();
-            // Three nodes are all in each other's mesh. Of more, one may find all meshes full.
+            // Three nodes are all in each other's mesh. Of more, one may have to wait for a place.
             let enough = others > 2 || neighbours(node).await? >= TOPICS * others;
             if connected < others || topic.neighbours() < others || !enough {
                 return Ok(false);
