@@ -98,7 +98,7 @@ pub struct Cluster {
     mesh: String,
     http: reqwest::Client,
     folder: PathBuf,
-    _temporary: Option<TempDir>,
+    temporary: Option<TempDir>,
 }
 
 impl Drop for Cluster {
@@ -137,7 +137,7 @@ impl Cluster {
         let folder = std::path::absolute(folder)?;
         let nodes = (0..count).map(|index| Node::new(&folder, index)).collect::<Result<_>>()?;
         let (http, mesh) = (Api::client()?, mesh.to_owned());
-        Ok(Self { nodes, aether, leash, mesh, http, folder, _temporary: temporary })
+        Ok(Self { nodes, aether, leash, mesh, http, folder, temporary })
     }
 
     /// Returns the nodes. The first is the seed for the others.
@@ -163,6 +163,19 @@ impl Cluster {
     /// Returns the folder with the nodes' data and logs.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// Returns a folder with the nodes' logs that outlasts the cluster. Logs in a temporary folder
+    /// are copied, without the nodes' data.
+    pub fn keep_logs(&self) -> io::Result<PathBuf> {
+        if self.temporary.is_none() {
+            return Ok(self.folder.clone());
+        }
+        let kept = tempfile::Builder::new().prefix("aether-logs-").tempdir()?;
+        for node in self.nodes.iter().filter(|node| node.log.exists()) {
+            fs::copy(&node.log, kept.path().join(format!("{}.log", node.name)))?;
+        }
+        Ok(kept.keep())
     }
 
     /// Returns the number of nodes.
@@ -317,6 +330,17 @@ mod tests {
         assert!(folders.iter().all(|folder| folder.is_dir()));
         drop((given, temporary));
         assert_eq!(folders.map(|folder| folder.is_dir()), [true, false]);
+    }
+
+    #[test]
+    fn kept_logs_outlast_a_temporary_cluster() {
+        let program = || std::env::current_exe().unwrap();
+        let cluster = Cluster::new(2, "m", program(), program(), None).unwrap();
+        fs::write(&cluster.nodes[1].log, "started").unwrap();
+        let kept = cluster.keep_logs().unwrap();
+        drop(cluster);
+        assert_eq!(fs::read_to_string(kept.join("node1.log")).unwrap(), "started");
+        fs::remove_dir_all(kept).unwrap();
     }
 
     #[test]

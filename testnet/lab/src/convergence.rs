@@ -1,6 +1,6 @@
 //! Checks that a cluster has converged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{api::Peer, cluster::Node};
 
@@ -37,15 +37,19 @@ pub(crate) fn mutual_edges(arcs: &BTreeSet<(usize, usize)>) -> BTreeSet<(usize, 
     arcs.iter().filter(is_edge).copied().collect()
 }
 
-/// Returns the number of connected components of a graph with `nodes` nodes.
-pub(crate) fn components(nodes: usize, edges: &BTreeSet<(usize, usize)>) -> usize {
+/// Returns the connected components of a graph with `nodes` nodes.
+pub(crate) fn components(nodes: usize, edges: &BTreeSet<(usize, usize)>) -> Vec<Vec<usize>> {
     let mut part: Vec<usize> = (0..nodes).collect();
     for &(one, other) in edges {
         // Merge the two components that the edge joins.
         let (from, to) = (part[one], part[other]);
         part.iter_mut().filter(|part| **part == from).for_each(|part| *part = to);
     }
-    part.into_iter().collect::<BTreeSet<_>>().len()
+    let mut members = BTreeMap::<usize, Vec<usize>>::new();
+    for (node, part) in part.into_iter().enumerate() {
+        members.entry(part).or_default().push(node);
+    }
+    members.into_values().collect()
 }
 
 #[cfg(test)]
@@ -53,10 +57,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_of_a_graph_are_counted() {
-        assert_eq!(components(4, &BTreeSet::new()), 4);
-        assert_eq!(components(4, &[(0, 1), (2, 3)].into()), 2);
-        assert_eq!(components(4, &[(0, 3), (1, 2), (1, 3)].into()), 1);
+    fn parts_of_a_graph_are_listed() {
+        assert_eq!(components(4, &BTreeSet::new()), [[0], [1], [2], [3]]);
+        assert_eq!(components(4, &[(0, 1), (2, 3)].into()), [[0, 1], [2, 3]]);
+        assert_eq!(components(4, &[(0, 3), (1, 2), (1, 3)].into()), [[0, 1, 2, 3]]);
     }
 
     #[test]

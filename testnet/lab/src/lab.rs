@@ -155,7 +155,7 @@ impl Lab {
         self.until(async |lab| {
             edges = lab.gossip_graph().await?;
             let parts = components(lab.nodes(), &edges);
-            Ok((parts > 1).then(|| format!("the gossip graph is split into {parts} parts")))
+            Ok((parts.len() > 1).then(|| format!("the gossip graph is split into nodes {parts:?}")))
         })
         .await?;
         Ok(edges.len())

@@ -140,6 +140,10 @@ async fn run(args: Args) -> Result<ExitCode> {
         let (nodes, names) = (args.nodes, names.join(","));
         let again = format!("testnet/run.sh --nodes {nodes} --seed {seed} --stages {names}");
         println!("\nFAILED; to try again: {again}");
+        match lab.cluster.keep_logs() {
+            Ok(folder) => println!("the nodes' logs are in {}", folder.display()),
+            Err(error) => eprintln!("failed to keep the nodes' logs: {error}"),
+        }
         // Repeat the failures at the end, where they survive log truncation.
         for row in lab.report.failed() {
             println!("  {}: {}", row.stage, row.to_string().trim());
