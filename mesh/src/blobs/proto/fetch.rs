@@ -31,9 +31,11 @@
 //!    `max_false_claims` times. The driver attributes bytes to the stream they arrived on, so no
 //!    provider is blamed for another.
 //! 8. **Selection.** At most `max_parallel` streams are open. Providers named by the user are tried
-//!    first, then untried ones, then the fastest. At each `review`, a provider with less than half
+//!    first, then untried ones, then the fastest. Those that were replaced, or whose last stream
+//!    brought nothing, come last and take turns. At each `review`, a provider with less than half
 //!    the average speed, or with no useful groups, is replaced by a waiting provider that may be
-//!    better. If more than `max_peers` are known, useless providers are evicted first.
+//!    better. While nothing can be requested, idle providers are replaced every second. If more
+//!    than `max_peers` are known, useless providers are evicted first.
 //! 9. **Discovery.** While fewer than `enough_peers` are usable, or nothing can be requested, the
 //!    fetch searches for more, with exponential backoff.
 //! 10. **Termination.** The fetch ends exactly once: when the blob is complete, when the user
@@ -76,6 +78,7 @@
 mod events;
 mod provider;
 mod selection;
+mod slots;
 mod types;
 
 use std::{
@@ -110,6 +113,7 @@ pub struct Fetch {
     next_search: Time,
     search_backoff: Duration,
     next_review: Time,
+    next_rotation: Time,
     tick: Time,
     /// The time of the last verified group; initially, the time of the first input.
     last_progress: Option<Time>,
@@ -152,6 +156,7 @@ impl Fetch {
             next_search: Time::ZERO,
             search_backoff,
             next_review: Time::ZERO,
+            next_rotation: Time::ZERO,
             tick: Time::ZERO,
             last_progress: None,
             reported: Time::ZERO,
@@ -254,6 +259,7 @@ impl Fetch {
         for peer in self.fastest_first() {
             self.fill_window(peer);
         }
+        self.rotate_if_due();
         self.tick = self.now + TICK;
         self.search_if_due();
         self.report_progress();
@@ -303,8 +309,11 @@ impl Fetch {
             matches!(provider.state, State::Waiting | State::Opening { .. } | State::Open)
         };
         let usable = self.peers.values().filter(can_be_used).count();
-        let is_stuck = self.peers.values().all(|provider| provider.asks.is_empty());
-        usable < self.config.enough_peers || is_stuck
+        usable < self.config.enough_peers || self.is_stuck()
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.peers.values().all(|provider| provider.asks.is_empty())
     }
 
     fn report_progress(&mut self) {
@@ -365,7 +374,8 @@ impl Protocol for Fetch {
         let deadlines = self.peers.values().filter_map(deadline).min();
         let wants = self.needs_providers().then_some(self.next_search);
         let ticks = ticks.then_some(self.tick);
-        [Some(self.deadline()), deadlines, reviews, wants, ticks].into_iter().flatten().min()
+        let timers = [deadlines, reviews, self.rotation_due(), wants, ticks];
+        timers.into_iter().flatten().chain([self.deadline()]).min()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Handlers for provider events.
 //!
-//! Rules 1 and 6 to 8 of the [fetch](super).
+//! Rules 1, 6 and 7 of the [fetch](super).
 
 use std::{ops::Range, time::Duration};
 
@@ -27,23 +27,6 @@ impl Fetch {
         }
         self.found_count += 1;
         self.peers.insert(peer, Provider::new(preferred, self.found_count));
-    }
-
-    /// Evicts the least useful provider without a stream. Returns false if all have one.
-    fn evict_one(&mut self) -> bool {
-        let rank = |provider: &Provider| match provider.state {
-            State::Gone => Some(0),
-            State::Backoff { .. } => Some(1),
-            // Evicting a banned peer lifts its ban, but it must be discovered again first.
-            State::Banned => Some(2),
-            State::Waiting => Some(3),
-            State::Opening { .. } | State::Open => None,
-        };
-        let ranked = self.peers.iter().filter_map(|(peer, provider)| {
-            rank(provider).map(|rank| (rank, provider.preferred, provider.order, *peer))
-        });
-        let Some((.., peer)) = ranked.min() else { return false };
-        self.peers.remove(&peer).is_some()
     }
 
     pub(super) fn on_held(&mut self, peer: PublicKey, size: u64, groups: Ranges) {
@@ -99,6 +82,7 @@ impl Fetch {
         }
         let Some(provider) = self.peers.get_mut(&peer) else { return };
         (provider.last_active, provider.losses, provider.error) = (now, 0, None);
+        provider.last_turn = None;
     }
 
     /// Marks groups received from `from` as held, and removes them from all requests.
@@ -241,71 +225,6 @@ impl Fetch {
         }
         if self.deadline() <= now {
             self.fail(Reason::NoProviders);
-        }
-    }
-
-    pub(super) fn open_more(&mut self) {
-        while self.active() < self.config.max_parallel {
-            let Some(peer) = self.best_waiting() else { return };
-            let deadline = self.now + self.config.open_timeout;
-            if let Some(provider) = self.peers.get_mut(&peer) {
-                provider.state = State::Opening { deadline };
-            }
-            self.outputs.push_back(Output::Open { peer });
-        }
-    }
-
-    pub(super) fn active(&self) -> usize {
-        self.peers.values().filter(|provider| provider.is_active()).count()
-    }
-
-    /// Returns the next provider to open a stream to. Prefers providers named by the user, then
-    /// untried ones, then the fastest.
-    fn best_waiting(&self) -> Option<PublicKey> {
-        let waiting = self.peers.iter().filter(|(_, provider)| provider.state == State::Waiting);
-        let rank = |provider: &Provider| {
-            let rate = (provider.speed.rate * 1000.0) as u64;
-            (!provider.preferred, rate > 0, u64::MAX - rate, provider.order)
-        };
-        waiting.min_by_key(|(_, provider)| rank(provider)).map(|(peer, _)| *peer)
-    }
-
-    /// Whether a provider is waiting while all stream slots are taken.
-    pub(super) fn is_saturated(&self) -> bool {
-        let waits = self.peers.values().any(|provider| provider.state == State::Waiting);
-        waits && self.active() >= self.config.max_parallel
-    }
-
-    fn replace_slowest(&mut self) {
-        // New providers haven't had time to show their speed.
-        let is_known = |provider: &Provider| {
-            provider.state == State::Open && provider.opened + self.config.review / 2 <= self.now
-        };
-        let open = self.peers.iter().filter(|(_, provider)| is_known(provider));
-        let open: Vec<_> = open.collect();
-        let useful = |provider: &Provider| {
-            let rate = if provider.asks.is_empty() { 0.0 } else { provider.speed.rate };
-            (rate, provider.order)
-        };
-        let slowest = open.iter().map(|(peer, provider)| (useful(provider), **peer));
-        let Some(((rate, _), peer)) =
-            slowest.min_by(|(a, _), (b, _)| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)))
-        else {
-            return;
-        };
-        let average = open.iter().map(|(_, each)| each.speed.rate).sum::<f64>() / open.len() as f64;
-        let next = self.best_waiting().and_then(|next| self.peers.get(&next));
-        let is_better = next.is_some_and(|next| {
-            let known = next.speed.rate;
-            known == 0.0 || known > 2.0 * rate
-        });
-        if is_better && rate * 2.0 <= average {
-            self.outputs.push_back(Output::Close { peer });
-            self.found_count += 1;
-            if let Some(provider) = self.peers.get_mut(&peer) {
-                provider.reset(State::Waiting);
-                (provider.order, provider.preferred) = (self.found_count, false);
-            }
         }
     }
 }

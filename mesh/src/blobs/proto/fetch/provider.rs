@@ -49,6 +49,8 @@ pub(super) struct Provider {
     pub(super) preferred: bool,
     /// The provider's position in discovery order.
     pub(super) order: u64,
+    /// When the provider was last given a stream or replaced, unless it has sent a group since.
+    pub(super) last_turn: Option<Time>,
     pub(super) size: Option<u64>,
     pub(super) held: Ranges,
     pub(super) asks: BTreeMap<u32, PendingRequest>,
@@ -70,6 +72,7 @@ impl Provider {
             state: State::Waiting,
             preferred,
             order,
+            last_turn: None,
             size: None,
             held: Ranges::new(),
             asks: BTreeMap::new(),

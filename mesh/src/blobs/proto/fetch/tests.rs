@@ -4,6 +4,7 @@ use crate::blobs::proto::{GROUP, frame::EndReason};
 mod blame;
 mod pace;
 mod size;
+mod turns;
 
 fn peer(n: u8) -> PublicKey {
     PublicKey::from_bytes([n; 32])
