@@ -54,7 +54,8 @@
 #   bench     everything that is measured
 #
 # testnet/nightly/parts.sh has the commands. AETHER_PROFILE names the cargo profile of the lab and the
-# benchmarks. Each check's log stays in target/nightly. Status: 0 if no check found anything.
+# benchmarks: release, or dev in a short run. Each check's log stays in target/nightly.
+# Status: 0 if no check found anything.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 source testnet/nightly/commands.sh

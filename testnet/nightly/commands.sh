@@ -37,12 +37,15 @@ tests() {
 # Runs tests with optimization and assertions.
 soak() { tests --profile soak "$@"; }
 
-lab() { AETHER_PROFILE=$(setting AETHER_PROFILE dev dev) testnet/run.sh ${short:+--seed 1} "$@"; }
+# The cargo profile of the lab and the benchmarks. Unoptimized, 25 nodes overload a small machine.
+profile() { setting AETHER_PROFILE release dev; }
+
+lab() { AETHER_PROFILE=$(profile) testnet/run.sh ${short:+--seed 1} "$@"; }
 
 # Builds the program and the benchmarks, and prints their folder.
 measured_programs() {
     local profile
-    profile=$(setting AETHER_PROFILE release dev)
+    profile=$(profile)
     if [[ $profile == dev ]]; then
         testnet/built.sh -p aether-node -p aether-bench
     else

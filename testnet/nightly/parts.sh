@@ -158,7 +158,7 @@ part_soak() { check writes bench soak --minutes "${given[AETHER_SOAK_MINUTES]:-3
 part_chaos() {
     local seeds
     seeds=AETHER_CHAOS_SEEDS=$(setting AETHER_CHAOS_SEEDS 500 6)
-    full new "$seeds" AETHER_OLD="${given[AETHER_OLD]}" AETHER_PROFILE="${given[AETHER_PROFILE]}" \
+    full new "$seeds" AETHER_OLD="${given[AETHER_OLD]}" AETHER_PROFILE="$(profile)" \
         testnet/compat/chaos.sh
     brief first "$seeds" AETHER_CHAOS_SEED=0 lab --nodes 2 --stages chaos
     check edges chaos --edges "$(size 0..200 0..3)"
