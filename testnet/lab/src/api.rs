@@ -37,6 +37,8 @@ use crate::sse::{SseEvent, SseParser};
 
 /// The request timeout, sized for a machine that runs fifty nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an unused connection is kept: well below the 30 seconds after which a node closes it.
+const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The response to `GET /v1/status`.
 #[derive(Clone, Debug, Deserialize)]
@@ -123,7 +125,7 @@ impl Api {
     pub fn client() -> Result<reqwest::Client> {
         // Plain HTTP needs no root certificates, and some machines have none to load.
         let builder = reqwest::Client::builder().no_proxy().tls_certs_only([]);
-        Ok(builder.connect_timeout(CALL_TIMEOUT).build()?)
+        Ok(builder.connect_timeout(CALL_TIMEOUT).pool_idle_timeout(POOL_IDLE_TIMEOUT).build()?)
     }
 
     /// Returns the API's base URL.

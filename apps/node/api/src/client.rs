@@ -23,6 +23,10 @@ use crate::problem::Problem;
 /// Timeout for connecting to the API.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long an unused connection is kept. The node closes one after 30 seconds, and a request that
+/// is sent at that moment fails.
+const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Idle timeout of an event stream. The node sends a keep-alive every 15 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -176,6 +180,7 @@ impl Client {
         let tls = options.tls(is_tls)?;
         let http = reqwest::Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
+            .pool_idle_timeout(POOL_IDLE_TIMEOUT)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls.clone())
@@ -357,6 +362,8 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
     #[test]
@@ -383,6 +390,24 @@ mod tests {
         for step in [".", ".."] {
             assert!(matches!(client.path(["v1", step]), Err(ClientError::Name { .. })));
         }
+    }
+
+    #[tokio::test]
+    #[ignore = "long: leaves a connection unused for 25 seconds"]
+    async fn a_connection_that_the_node_is_about_to_close_is_not_reused() {
+        let node = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::new(&format!("http://{}", node.local_addr().unwrap())).unwrap();
+        let answer_new_connection = async || {
+            let (mut connection, _) = node.accept().await.unwrap();
+            connection.read_u8().await.unwrap();
+            connection.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+            connection
+        };
+        let request = async || client.get("/").timeout(TIMEOUT).send().await.unwrap();
+        let _kept_open = tokio::join!(answer_new_connection(), request());
+        tokio::time::sleep(Duration::from_secs(25)).await;
+        let (_, response) = tokio::join!(answer_new_connection(), request());
+        assert_eq!(response.status(), 204);
     }
 
     #[tokio::test]
