@@ -78,7 +78,10 @@ impl Firewall {
                 nodes.iter().map(|it| Ports::new(protocol, &it.addresses, it.pid(), &sockets));
             commands += &rules(protocol, &ports.collect::<Vec<_>>(), links);
         }
-        run("nft", &[&commands]).map(drop)
+        // The rules for 25 nodes are too long for an argument.
+        let file = tempfile::NamedTempFile::new()?;
+        fs::write(&file, commands)?;
+        run("nft", &["--file", &file.path().to_string_lossy()]).map(drop)
     }
 
     pub(crate) fn heal(self) -> Result<()> {
