@@ -220,6 +220,18 @@ impl Judge {
         let result = attempt.response.as_ref().map(drop).map_err(|why| format!("fails: {why}"));
         self.seen.entry(attempt.edge).or_default().probe = Some((attempt.began, result));
         self.update_able(now);
+        if self.is_able(attempt.edge) {
+            self.end_inability(attempt.edge);
+        }
+    }
+
+    /// Drops the suspicions that rest on an edge being unable. Its next fault may begin before the
+    /// next look at them, and must not inherit their time.
+    fn end_inability(&mut self, edge: usize) {
+        let is_full = self.facts.edge(edge).is_full;
+        let has_ended =
+            |rule: Rule| [MISDIRECTED, READY].contains(&rule) || rule == Rule::UNNAMED && !is_full;
+        self.suspicions.retain(|(rule, _, about), _| !(*about == edge && has_ended(*rule)));
     }
 
     /// Checks what a response holds.

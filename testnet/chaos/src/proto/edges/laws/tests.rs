@@ -104,6 +104,24 @@ fn an_edge_that_recovers_may_be_named_before_a_probe_shows_it() {
 }
 
 #[test]
+fn a_fault_right_after_a_recovery_has_its_own_limit() {
+    let mut judge = calm(2, Source::Origin);
+    judge.on_probe(at(2), &failed(2, 1));
+    claim(&mut judge, 2..20, 0, &[0], true);
+    claim(&mut judge, 2..20, 1, &[0], false);
+    judge.on_probe(at(20), &served(20, 1, 1));
+    let mut deny_fault = |seconds: Range<u64>| {
+        for second in seconds {
+            judge.on_probe(at(second), &failed(second, 1));
+            (0..2).for_each(|edge| claim(&mut judge, second..second + 1, edge, &[0, 1], true));
+        }
+        BTreeSet::from_iter(broken(&judge))
+    };
+    assert_eq!(deny_fault(21..31), [].into());
+    assert_eq!(deny_fault(31..41), [MISDIRECTED, READY, Rule::UNNAMED].into());
+}
+
+#[test]
 fn a_name_server_that_reaches_no_able_edge_may_name_any() {
     let mut judge = calm(2, Source::Origin);
     judge.on_step(at(2), Step::Cut(1));
