@@ -37,8 +37,8 @@ use crate::sse::{SseEvent, SseParser};
 
 /// The request timeout, sized for a machine that runs fifty nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long an unused connection is kept: well below the 30 seconds after which a node closes it.
-const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an unused connection is kept. A node may close one after 10 seconds.
+const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The response to `GET /v1/status`.
 #[derive(Clone, Debug, Deserialize)]

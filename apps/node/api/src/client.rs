@@ -23,9 +23,9 @@ use crate::problem::Problem;
 /// Timeout for connecting to the API.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long an unused connection is kept. The node closes one after 30 seconds, and a request that
-/// is sent at that moment fails.
-const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an unused connection is kept. A request fails if the node closes its connection at that
+/// moment. The node does so after 30 seconds, or after 10 for a spare one that had no request yet.
+const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Idle timeout of an event stream. The node sends a keep-alive every 15 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -393,7 +393,6 @@ mod tests {
     }
 
     #[tokio::test]
-    #[ignore = "long: leaves a connection unused for 25 seconds"]
     async fn a_connection_that_the_node_is_about_to_close_is_not_reused() {
         let node = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::new(&format!("http://{}", node.local_addr().unwrap())).unwrap();
@@ -405,7 +404,7 @@ mod tests {
         };
         let request = async || client.get("/").timeout(TIMEOUT).send().await.unwrap();
         let _kept_open = tokio::join!(answer_new_connection(), request());
-        tokio::time::sleep(Duration::from_secs(25)).await;
+        tokio::time::sleep(Duration::from_secs(8)).await;
         let (_, response) = tokio::join!(answer_new_connection(), request());
         assert_eq!(response.status(), 204);
     }
