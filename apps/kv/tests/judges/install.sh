@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154
 # Sourced by run.sh: installs each package into a folder of its name in $cache, without root.
 
-cache=$(realpath -m "${JUDGES_CACHE:-$scratch/cache}")
+cache=$(realpath -m "${JUDGES_CACHE:-$scratch/cache}/kv")
 declare -A conda=(
     [kubernetes]=kubernetes-server=1.34.3 [traefik]=traefik=3.7.1 [coredns]=coredns=1.8.4
 )

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154
 # Sourced by run.sh: installs each package into a folder of its name in $cache, without root.
 
-cache=$(realpath -m "${JUDGES_CACHE:-$scratch/cache}")
+cache=$(realpath -m "${JUDGES_CACHE:-$scratch/cache}/queue")
 
 install_venv() {
     python3 -m venv .
