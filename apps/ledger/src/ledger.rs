@@ -10,7 +10,7 @@ pub(crate) mod request_index;
 mod rule_votes;
 
 use std::{
-    cell::{Cell, OnceCell},
+    cell::{Cell, OnceCell, RefCell},
     collections::BTreeSet,
 };
 
@@ -80,7 +80,7 @@ pub struct Ledger<A> {
     pub(crate) tally: Tally,
     rule_votes: RuleVotes,
     /// The index of the request ids that accounts have used.
-    pub(crate) requests: RequestIndex,
+    pub(crate) requests: RefCell<RequestIndex>,
     /// The latest block's time, used to check transactions before they are proposed. Execution uses
     /// the time of the block being executed.
     time: Cell<u64>,
@@ -114,7 +114,7 @@ impl<A: Application> Ledger<A> {
             signatures: SignatureCache::default(),
             tally: Tally::default(),
             rule_votes: RuleVotes::default(),
-            requests: RequestIndex::default(),
+            requests: RefCell::default(),
             reasons: Cache::new(MAX_REASONS),
             time: Cell::new(genesis.time),
             latest_rules: Cell::new(Self::in_force(&rows, 0).rules),

@@ -49,8 +49,9 @@ impl<A: Application> Mempool<A> {
     /// [reconstruct](Application::recall) its calls, a different call with the same id is also
     /// refused.
     ///
-    /// **Cost.** The first call scans all blocks, and later calls scan none. If early blocks are
-    /// missing, every call scans the account's whole history.
+    /// **Cost.** The first call scans all blocks, and later calls scan none. If that call is
+    /// dropped, the next continues its scan. If early blocks are missing, every call scans the
+    /// account's whole history.
     ///
     /// # Errors
     /// As for [`submit`](Self::submit). Also fails if the request id was used for a different call,

@@ -109,6 +109,7 @@ impl<A: Application> StateMachine for Ledger<A> {
 
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
         self.time.set(context.time);
+        self.requests.borrow_mut().begin_block(context.height);
         if context.height == 1 {
             for (key, value) in self.genesis_rows() {
                 state.put(key, value.clone());
@@ -143,7 +144,7 @@ impl<A: Application> StateMachine for Ledger<A> {
         } else {
             let proposer = Signers::one(*context.proposer).address();
             let receipt = self.execute(&transaction, state, block_info(context), &proposer)?;
-            self.index_request(&transaction, receipt.id);
+            self.requests.borrow_mut().add(&transaction, receipt.id);
             return Ok(receipt);
         }
         // A vote belongs to no account, so its receipt isn't stored.

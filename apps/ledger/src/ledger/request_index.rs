@@ -2,13 +2,17 @@
 //!
 //! Every payment with a request id must be checked against the account's earlier requests. The
 //! ledger state stores no request ids, so checking against the state means scanning the account's
-//! whole history. Blocks do contain the ids, so the index is built from the blocks on first use,
-//! and updated as transactions are applied.
+//! whole history. Blocks do contain the ids. From an account's first lookup on, its requests are
+//! indexed as they are applied, and lookups scan the earlier blocks.
+//!
+//! A long chain takes longer to scan than a client waits. So the scan's progress is kept in the
+//! index, and the next lookup continues it.
 
-use std::{cell::RefCell, collections::BTreeMap, mem};
+use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use aether_consensus::{Group, SubmitError, View};
 use aether_ledger_client::{Receipt, Signers, Transaction, TransactionId};
+use tokio::sync::Mutex;
 
 use crate::{
     block::transactions,
@@ -17,14 +21,11 @@ use crate::{
 
 /// The maximum number of indexed requests across all accounts, which take about 100 MB. An account
 /// with more requests is checked without the index.
-const MAX_REQUESTS: usize = 1 << 20;
+const MAX_REQUESTS: usize = if cfg!(test) { 8 } else { 1 << 20 };
 
-/// The nonces, fees and transaction ids of an account's requests, keyed by the `expires` field,
-/// which encodes the request id.
-type Requests = BTreeMap<u64, Vec<(u64, u64, TransactionId)>>;
-
-/// The requests of each account that has been looked up.
-pub(crate) type RequestIndex = RefCell<BTreeMap<Signers, Requests>>;
+/// A scan saves its progress after this many blocks, or this many bytes of blocks.
+const PAGE_BLOCKS: u64 = 256;
+const PAGE_BYTES: usize = 2 << 20;
 
 /// The result of looking up a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,32 +38,102 @@ pub(crate) enum RequestStatus {
     Conflict(TransactionId),
 }
 
-impl<A: Application> Ledger<A> {
-    /// Adds a transaction that took effect to the index.
-    pub(crate) fn index_request(&self, transaction: &Transaction, id: TransactionId) {
-        let mut all = self.requests.borrow_mut();
+/// The requests of each account that has been looked up.
+#[derive(Default)]
+pub(crate) struct RequestIndex {
+    /// `None` marks an account with too many requests.
+    accounts: BTreeMap<Signers, Option<AccountRequests>>,
+    /// The number of requests in `accounts`.
+    len: usize,
+    /// The height of the state that the index describes.
+    height: u64,
+    /// Held by the lookup that scans, so that concurrent lookups don't repeat its work.
+    scanning: Arc<Mutex<()>>,
+}
+
+struct AccountRequests {
+    /// The nonces, fees and transaction ids of the requests, keyed by the `expires` field, which
+    /// encodes the request id.
+    requests: BTreeMap<u64, Vec<(u64, u64, TransactionId)>>,
+    /// The heights of the blocks that have yet to be scanned.
+    unscanned: RangeInclusive<u64>,
+}
+
+/// An account's requests in consecutive blocks.
+struct Page {
+    heights: RangeInclusive<u64>,
+    requests: Vec<(Transaction, TransactionId)>,
+}
+
+impl RequestIndex {
+    /// Notes that a block is being applied.
+    pub(crate) fn begin_block(&mut self, height: u64) {
+        self.check_height(height - 1);
+        self.height = height;
+    }
+
+    /// Empties the index if the state got to `height` in another way than block by block, such as
+    /// from a snapshot. The index would lack requests, and let them take effect again.
+    fn check_height(&mut self, height: u64) {
+        if self.height != height {
+            self.accounts.clear();
+            self.len = 0;
+            self.height = height;
+        }
+    }
+
+    /// Adds a transaction, if it is a request of an indexed account.
+    pub(crate) fn add(&mut self, transaction: &Transaction, id: TransactionId) {
         if transaction.is_request()
-            && let Some(requests) = all.get_mut(&transaction.signers)
+            && let Some(Some(account)) = self.accounts.get_mut(&transaction.signers)
         {
-            requests.entry(transaction.expires).or_default().push((
-                transaction.nonce,
-                transaction.fee,
-                id,
-            ));
+            let same = account.requests.entry(transaction.expires).or_default();
+            same.push((transaction.nonce, transaction.fee, id));
+            self.len += 1;
+            if self.len > MAX_REQUESTS {
+                self.make_room(&transaction.signers);
+            }
         }
     }
 
-    fn index_account(&self, signers: &Signers, requests: Requests) {
-        let mut all = self.requests.borrow_mut();
-        if all.values().map(Requests::len).sum::<usize>() + requests.len() > MAX_REQUESTS {
-            all.clear();
+    /// Drops all other accounts, and gives up on this account if it is too large by itself.
+    fn make_room(&mut self, signers: &Signers) {
+        self.accounts.retain(|other, account| other == signers || account.is_none());
+        let kept = self.accounts.values().flatten().flat_map(|account| account.requests.values());
+        self.len = kept.map(Vec::len).sum();
+        if self.len > MAX_REQUESTS {
+            self.accounts.insert(signers.clone(), None);
+            self.len = 0;
         }
-        all.insert(signers.clone(), requests);
     }
 
+    /// Begins to index an account, unless it is known. Returns the heights that remain to be
+    /// scanned, or `None` if the account has too many requests.
+    fn track(&mut self, signers: &Signers) -> Option<RangeInclusive<u64>> {
+        let new = AccountRequests { requests: BTreeMap::new(), unscanned: 1..=self.height };
+        let account = self.accounts.entry(signers.clone()).or_insert(Some(new));
+        account.as_ref().map(|account| account.unscanned.clone())
+    }
+
+    /// Adds a page, if it continues the account's scan. The account may have been dropped since.
+    fn add_page(&mut self, signers: &Signers, page: &Page) {
+        if let Some(Some(account)) = self.accounts.get_mut(signers)
+            && account.unscanned.start() == page.heights.start()
+        {
+            account.unscanned = page.heights.end() + 1..=*account.unscanned.end();
+            page.requests.iter().for_each(|(transaction, id)| self.add(transaction, *id));
+        }
+    }
+}
+
+impl<A: Application> Ledger<A> {
+    /// Returns `None` unless the index has all requests of the account.
     fn request_status(&self, view: &View<'_>, request: &Transaction) -> Option<RequestStatus> {
-        let all = self.requests.borrow();
-        let same = all.get(&request.signers)?.get(&request.expires);
+        let mut index = self.requests.borrow_mut();
+        index.check_height(view.height());
+        let account = index.accounts.get(&request.signers)?.as_ref();
+        let account = account.filter(|account| account.unscanned.is_empty())?;
+        let same = account.requests.get(&request.expires);
         let done = same.into_iter().flatten().find_map(|(nonce, fee, id)| {
             // Blocks also contain transactions that had no effect.
             let receipt = self.receipt(view, id)?;
@@ -84,31 +155,124 @@ pub(crate) async fn look_up<A: Application>(
     group: &Group<Ledger<A>>,
     request: &Transaction,
 ) -> Result<Option<RequestStatus>, SubmitError> {
-    let (mut read, mut at) = (Requests::new(), 0);
+    let asked = request.clone();
+    let known = group.query_local(move |ledger, view| {
+        (ledger.request_status(view, &asked), Arc::clone(&ledger.requests.borrow().scanning))
+    });
+    let (status, scanning) = known.await?;
+    if status.is_some() || group.status().await?.begins_after > 0 {
+        return Ok(status);
+    }
+    let _scanning = scanning.lock().await;
+    let mut page = None;
     loop {
-        let (asked, mut found) = (request.clone(), mem::take(&mut read));
+        let asked = request.clone();
         let known = group.query_local(move |ledger, view| {
-            if view.height() == at && ledger.request_status(view, &asked).is_none() {
-                ledger.index_account(&asked.signers, mem::take(&mut found));
+            if let Some(page) = &page {
+                ledger.requests.borrow_mut().add_page(&asked.signers, page);
             }
-            ledger.request_status(view, &asked).ok_or(found)
+            let status = ledger.request_status(view, &asked);
+            (status, ledger.requests.borrow_mut().track(&asked.signers))
         });
-        match known.await? {
-            Ok(known) => return Ok(Some(known)),
-            Err(found) => read = found,
-        }
-        let status = group.status().await?;
-        if status.begins_after > 0 || read.len() > MAX_REQUESTS {
+        page = match known.await? {
+            (None, Some(unscanned)) => read_page(group, &request.signers, unscanned).await?,
+            (status, _) => return Ok(status),
+        };
+        if page.is_none() {
             return Ok(None);
         }
-        let mut blocks = group.subscribe(at);
-        while at < status.height {
-            let block = blocks.next().await.ok_or(SubmitError::Closed)?;
-            at = block.header().height;
-            let own = transactions(&block).filter(|it| it.signers == request.signers);
-            for it in own.filter(Transaction::is_request) {
-                read.entry(it.expires).or_default().push((it.nonce, it.fee, it.id(&group.id())));
+    }
+}
+
+/// Reads the first page of the blocks at `heights`. Returns `None` if a block is missing.
+async fn read_page<A: Application>(
+    group: &Group<Ledger<A>>,
+    signers: &Signers,
+    heights: RangeInclusive<u64>,
+) -> Result<Option<Page>, SubmitError> {
+    let (first, last) = heights.into_inner();
+    let mut height = first - 1;
+    let end = last.min(height + PAGE_BLOCKS);
+    let mut blocks = group.subscribe(height);
+    let mut requests = Vec::new();
+    let mut bytes = 0;
+    while height < end && bytes < PAGE_BYTES {
+        let block = blocks.next().await.ok_or(SubmitError::Closed)?;
+        height += 1;
+        if block.header().height != height {
+            return Ok(None);
+        }
+        bytes += block.len();
+        for request in transactions(&block).filter(Transaction::is_request) {
+            if request.signers == *signers {
+                let id = request.id(&group.id());
+                requests.push((request, id));
             }
         }
+    }
+    Ok(Some(Page { heights: first..=height, requests }))
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_core::{Hash, SecretKey};
+    use aether_light::GroupId;
+
+    use super::*;
+
+    fn signers(seed: u8) -> Signers {
+        Signers::one(SecretKey::from_bytes([seed; 32]).public())
+    }
+
+    fn page(signers: &Signers, heights: RangeInclusive<u64>, count: usize) -> Page {
+        let chain = GroupId::from_hash(Hash::from_bytes([7; 32]));
+        let requests = (0..).take(count).map(|nonce| {
+            let mut request = Transaction::new(&chain, signers.clone(), nonce, &()).unwrap();
+            request.request(&format!("invoice-{nonce}").parse().unwrap());
+            let id = request.id(&chain);
+            (request, id)
+        });
+        Page { heights, requests: requests.collect() }
+    }
+
+    /// An index at height 10, with one request of the account from the first five blocks.
+    fn half_scanned(signers: &Signers) -> RequestIndex {
+        let mut index = RequestIndex::default();
+        index.begin_block(10);
+        index.track(signers);
+        index.add_page(signers, &page(signers, 1..=5, 1));
+        index
+    }
+
+    #[test]
+    fn the_index_is_kept_only_if_the_next_block_follows() {
+        let ada = signers(1);
+        for next in 1..20 {
+            let mut index = half_scanned(&ada);
+            index.begin_block(next);
+            let expected = if next == 11 { (Some(6..=10), 1) } else { (Some(1..=next), 0) };
+            assert_eq!((index.track(&ada), index.len), expected);
+        }
+    }
+
+    #[test]
+    fn a_page_counts_only_if_it_continues_the_scan() {
+        let ada = signers(1);
+        for first in 1..=9 {
+            let mut index = half_scanned(&ada);
+            index.add_page(&ada, &page(&ada, first..=9, 1));
+            assert_eq!(index.track(&ada), Some(if first == 6 { 10..=10 } else { 6..=10 }));
+        }
+    }
+
+    #[test]
+    fn a_full_index_drops_other_accounts_and_then_gives_up() {
+        let [ada, bob] = [1, 2].map(signers);
+        let mut index = half_scanned(&ada);
+        index.track(&bob);
+        index.add_page(&bob, &page(&bob, 1..=2, MAX_REQUESTS));
+        assert_eq!((index.track(&ada), index.track(&bob)), (Some(1..=10), Some(3..=10)));
+        index.add_page(&bob, &page(&bob, 3..=4, 2));
+        assert_eq!((index.track(&bob), index.len), (None, 0));
     }
 }

@@ -1,6 +1,6 @@
 //! Concurrent and repeated requests.
 
-use std::time::Duration;
+use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use aether_consensus::{Genesis, Group, Options, Validator, Validators};
 use aether_core::SecretKey;
@@ -24,11 +24,10 @@ fn id(text: &str) -> RequestId {
     text.parse().unwrap()
 }
 
-/// A ledger of one node, on which the first account has a million coins.
-async fn open() -> (Node, Group<Ledger<Tokens>>) {
-    let node = Node::builder(Preset::Local).mesh("once").spawn().await.unwrap();
+/// A ledger with one validator, on which the first account has a million coins.
+fn genesis(node: &Node) -> Genesis {
     let me = Validator { key: node.secret_key().public(), stake: 1 };
-    let genesis = Genesis {
+    Genesis {
         mesh: node.mesh(),
         name: "once".to_owned(),
         time: 0,
@@ -39,9 +38,16 @@ async fn open() -> (Node, Group<Ledger<Tokens>>) {
             ..GenesisConfig::default()
         }
         .encode(),
-    };
-    let ledger = Ledger::new(Tokens, &genesis).unwrap();
-    let group = Group::open(&node, &genesis, ledger, Options::default()).await.unwrap();
+    }
+}
+
+async fn join(node: &Node, genesis: &Genesis, options: Options) -> Group<Ledger<Tokens>> {
+    Group::open(node, genesis, Ledger::new(Tokens, genesis).unwrap(), options).await.unwrap()
+}
+
+async fn open() -> (Node, Group<Ledger<Tokens>>) {
+    let node = Node::builder(Preset::Local).mesh("once").spawn().await.unwrap();
+    let group = join(&node, &genesis(&node), Options::default()).await;
     (node, group)
 }
 
@@ -131,6 +137,73 @@ async fn a_request_is_taken_only_if_it_can_be_said_that_it_is_new() {
     // Submitted with `submit` rather than `submit_once`, a request is an ordinary transaction.
     mempool.submit(request(1, 1)).await.unwrap().wait().await.unwrap();
     assert_eq!(account(&group, 2).await.coins, 10);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_caught_up_from_a_snapshot_knows_the_ids_that_it_missed() {
+    let node = Node::builder(Preset::Local).mesh("once").spawn().await.unwrap();
+    let seeds = node.addresses().await.unwrap();
+    let other = Node::builder(Preset::Local).mesh("once").seeds(&seeds).spawn().await.unwrap();
+    let pruning = Options { archives: false, ..Options::default() };
+    let validator = join(&node, &genesis(&node), pruning).await;
+    let follower = join(&other, &genesis(&node), Options::default()).await;
+    for invoice in ["first", "second"] {
+        wallet(&follower).call_once(&id(invoice), &pay(2, 5)).await.unwrap();
+    }
+
+    other.block(node.id()).await.unwrap();
+    let paid = wallet(&validator).call_once(&id("missed"), &pay(2, 5)).await.unwrap();
+    prune_through(&validator, paid.height).await;
+    other.unblock(node.id()).await.unwrap();
+    other.dial_all(seeds).await.unwrap();
+    let caught_up = follower.reader_from(paid.height);
+    tokio::time::timeout(Duration::from_secs(120), caught_up).await.unwrap().unwrap();
+    assert!(follower.status().await.unwrap().begins_after >= paid.height);
+
+    let again = wallet(&follower).call_once(&id("missed"), &pay(2, 5)).await.unwrap();
+    assert_eq!(account(&validator, 2).await.coins, 15);
+    assert_eq!(again, paid);
+}
+
+/// Fills blocks with refused calls until the member has pruned the block at `height`.
+async fn prune_through(group: &Group<Ledger<Tokens>>, height: u64) {
+    let too_long = Call::Name { name: "x".repeat(30_000), named: None };
+    while group.status().await.unwrap().begins_after < height {
+        let error = wallet(group).call(&too_long).await.unwrap_err();
+        assert!(matches!(error, CallError::Refused(_)), "{error:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lookups_that_time_out_add_up_to_an_answer() {
+    let (_node, group) = open().await;
+    let paid = wallet(&group).call_once(&id("tea"), &pay(2, 5)).await.unwrap();
+    while group.query(|_, view| view.height()).await.unwrap() < 4_000 {}
+    let mempool = Mempool::open(group.clone(), Bounds::default()).await.unwrap();
+    let signers = Signers::one(SecretKey::from_bytes([1; 32]).public());
+    let mut request = Transaction::new(&group.id(), signers, 1, &pay(2, 5)).unwrap();
+    request.request(&id("tea"));
+    request.fee = 1;
+    for _ in 0..100 {
+        // Reading all blocks takes more round trips to the member than this.
+        if let Some(found) = within_polls(12, mempool.find_request(&request)).await {
+            return assert_eq!(found.unwrap(), Some(paid));
+        }
+    }
+    panic!("each lookup began again at the first block");
+}
+
+/// A timeout that doesn't depend on the machine's speed.
+async fn within_polls<T>(mut polls: u32, future: impl Future<Output = T>) -> Option<T> {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        if polls == 0 {
+            return Poll::Ready(None);
+        }
+        polls -= 1;
+        future.as_mut().poll(context).map(Some)
+    })
+    .await
 }
 
 /// `AETHER_PAYMENTS=100000` sets the number of payments; `--nocapture` shows the lookup time.
