@@ -16,6 +16,8 @@
 //! A release that adds commands must create its groups with a new [format version](RegistryInit),
 //! because members that can't decode a command would diverge.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use aether_consensus::{Context, Elective, State, StateMachine, View, proto::ballots::Ballot};
 use aether_core::{Hash, PublicKey};
 use aether_light::{Evidence, GroupId};
@@ -26,7 +28,7 @@ use crate::{
     archive::Part,
     error::Refused,
     init::RegistryInit,
-    watch::{Event, Watch},
+    watch::{Event, Notice, Watch},
 };
 
 /// Maximum length of a name, in bytes.
@@ -146,14 +148,17 @@ struct Meta {
 pub struct Registry {
     group: GroupId,
     first_part: Option<[u8; 32]>,
-    events: broadcast::Sender<Event>,
+    events: broadcast::Sender<Notice>,
+    /// The height of the last block that this member applied. Only watches depend on it.
+    applied: AtomicU64,
 }
 
 impl Registry {
     /// Creates a group's registry from its genesis parameters.
     pub(crate) fn new(group: GroupId, init: &RegistryInit) -> Self {
         let first_part = init.first_part.map(|hash| *hash.as_bytes());
-        Self { group, first_part, events: broadcast::Sender::new(MAX_UNREAD) }
+        let events = broadcast::Sender::new(MAX_UNREAD);
+        Self { group, first_part, events, applied: AtomicU64::new(0) }
     }
 
     /// Subscribes to the changes after `view` of the names that have a prefix. Call it in a query,
@@ -210,14 +215,9 @@ impl Registry {
             None => state.remove(&row(name)),
         }
         let value = after.as_ref().map(|entry| entry.value.clone());
+        let event = Event { name: name.to_owned(), version, height, time: context.time, value };
         // Having no subscribers isn't an error.
-        let _ = self.events.send(Event {
-            name: name.to_owned(),
-            version,
-            height,
-            time: context.time,
-            value,
-        });
+        let _ = self.events.send(Notice::Changed(event));
         Ok(Change { before, after })
     }
 
@@ -285,6 +285,14 @@ impl StateMachine for Registry {
         let checked = restores.and_then(|()| check_name(name));
         let checked = checked.and_then(|()| value.map_or(Ok(()), |value| check_value(value)));
         checked.map_err(|refused| refused.to_string())
+    }
+
+    /// Tells the watches of a snapshot, since no later change may come to reveal the gap. A block
+    /// always follows a snapshot: the one that certifies it.
+    fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
+        if self.applied.swap(context.height, Ordering::Relaxed) + 1 != context.height {
+            let _ = self.events.send(Notice::SkippedTo(self.meta(state.get(META)).version));
+        }
     }
 
     fn apply(

@@ -30,10 +30,18 @@ pub struct Missed {
     pub version: u64,
 }
 
+/// What the registry tells its watches.
+#[derive(Clone, Debug)]
+pub(crate) enum Notice {
+    Changed(Event),
+    /// The registry got to this version without applying the changes, from a snapshot.
+    SkippedTo(u64),
+}
+
 /// A subscription to changes, from [`Registry::watch`](crate::Registry::watch).
 #[derive(Debug)]
 pub struct Watch {
-    changes: Receiver<Event>,
+    changes: Receiver<Notice>,
     /// The version of the last change that was received.
     version: u64,
     prefix: String,
@@ -41,7 +49,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn new(changes: Receiver<Event>, version: u64, prefix: &str) -> Self {
+    pub(crate) fn new(changes: Receiver<Notice>, version: u64, prefix: &str) -> Self {
         Self { changes, version, prefix: prefix.to_owned(), ready: None }
     }
 
@@ -52,9 +60,14 @@ impl Watch {
                 return Some(Ok(event));
             }
             let change = match self.changes.recv().await {
-                Ok(change) => change,
-                // The gap in versions gives the number of missed changes.
-                Err(RecvError::Lagged(_)) => continue,
+                Ok(Notice::Changed(change)) => change,
+                Ok(Notice::SkippedTo(version)) if version > self.version => {
+                    let count = version - self.version;
+                    self.version = version;
+                    return Some(Err(Missed { count, version }));
+                }
+                // After a lag, the gap in versions gives the number of missed changes.
+                Ok(Notice::SkippedTo(_)) | Err(RecvError::Lagged(_)) => continue,
                 Err(RecvError::Closed) => return None,
             };
             let count = change.version.saturating_sub(self.version + 1);
@@ -77,13 +90,17 @@ mod tests {
         Event { name: name.into(), version, height: 1, time: 5, value: None }
     }
 
+    fn notice(version: u64, name: &str) -> Notice {
+        Notice::Changed(change(version, name))
+    }
+
     #[tokio::test]
     async fn a_gap_in_the_versions_is_reported_whatever_its_reason() {
         let (sender, changes) = broadcast::channel(2);
         let mut watch = Watch::new(changes, 3, "a");
         let mut seen = Vec::new();
         for batch in [vec![4], vec![7], vec![8, 9, 10, 11]] {
-            batch.iter().for_each(|version| drop(sender.send(change(*version, "a"))));
+            batch.iter().for_each(|version| drop(sender.send(notice(*version, "a"))));
             for _ in 0..batch.len().min(2) {
                 seen.push(watch.next().await.unwrap());
             }
@@ -91,7 +108,7 @@ mod tests {
         let removed = |version| Ok(change(version, "a"));
         let missed = |count, version| Err(Missed { count, version });
         assert_eq!(seen, [removed(4), missed(2, 6), removed(7), missed(2, 9)]);
-        drop(sender.send(change(12, "b")));
+        drop(sender.send(notice(12, "b")));
         drop(sender);
         assert_eq!(watch.next().await, Some(removed(10)));
         assert_eq!(watch.next().await, Some(removed(11)));

@@ -1,9 +1,13 @@
-use aether_consensus::{conformance, proto::ballots::Motion};
+use std::{error::Error, time::Duration};
+
+use aether_consensus::{Genesis, Options, Validators, conformance, proto::ballots::Motion};
 use aether_core::SecretKey;
 use aether_light::{GroupId, Validator};
+use aether_mesh::{Node, Preset};
+use tokio::time::timeout;
 
 use super::*;
-use crate::{archive::Archive, init::RegistryInitError};
+use crate::{archive::Archive, init::RegistryInitError, watch::Missed};
 
 const GROUP: GroupId = GroupId::from_hash(Hash::from_bytes([7; 32]));
 
@@ -148,4 +152,39 @@ fn what_a_registry_begins_with_reads_back() {
     let mut newer = RegistryInit::default().encode();
     newer[15] = 2;
     assert_eq!(RegistryInit::decode(&newer), Err(RegistryInitError::Format { form: 2 }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_reports_a_snapshot_although_no_change_follows() -> Result<(), Box<dyn Error>> {
+    let node = Node::builder(Preset::Local).mesh("watch").spawn().await?;
+    let seeds = node.addresses().await?;
+    let other = Node::builder(Preset::Local).mesh("watch").seeds(&seeds).spawn().await?;
+    let genesis = Genesis {
+        mesh: node.mesh(),
+        name: "watch".to_owned(),
+        time: 0,
+        validators: Validators::new([Validator { key: node.secret_key().public(), stake: 1 }])?,
+        application: RegistryInit::default().encode(),
+    };
+    let pruning = Options { archives: false, ..Options::default() };
+    let validator = Registry::open(&node, &genesis, pruning).await?;
+    let follower = Registry::open(&other, &genesis, Options::default()).await?;
+    let mut watch = follower.query(|registry, view| registry.watch(view, "")).await?;
+
+    other.block(node.id()).await?;
+    let height = validator.submit(&put("a", "1")).await?.height;
+    // This fills blocks, and changes nothing.
+    let refused = swap("a", Expected::Nothing, Some(&format!("\"{}\"", "v".repeat(16_000))));
+    while validator.status().await?.begins_after < height {
+        assert!(validator.submit(&refused).await?.reply.is_err());
+    }
+    other.unblock(node.id()).await?;
+    other.dial_all(seeds).await?;
+
+    let patience = Duration::from_secs(60);
+    assert_eq!(timeout(patience, watch.next()).await?, Some(Err(Missed { count: 1, version: 1 })));
+    validator.submit(&put("a", "2")).await?.reply?;
+    let next = timeout(patience, watch.next()).await?;
+    assert!(matches!(next, Some(Ok(Event { version: 2, .. }))), "{next:?}");
+    Ok(())
 }
