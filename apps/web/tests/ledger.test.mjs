@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { NodeError, Unproved, memoryStorage, until } from "../dist/index.js";
 import { openLedger } from "../dist/ledger.js";
 import { trustTickets } from "../dist/ledger/ticket.js";
+import { watchProved } from "../dist/ledger/watch.js";
 import { startLedger } from "./dev-ledger.mjs";
 import { client, eventually, publish } from "./support.mjs";
 
@@ -229,4 +230,22 @@ test("a recovered ledger is proved only with its new ticket", OPTIONS, async (t)
   link.answer = (path) => (path.endsWith("proof") ? past : link.honest(path));
   await assert.rejects(coins.balance(node.bob.address), /former validators/);
   assert.throws(() => balance(ticket.slice(0, -9)), /invalid ledger ticket/);
+});
+
+test("a watched value is proved again when the node skips blocks", OPTIONS, async (t) => {
+  let stream;
+  let balance = 1;
+  const watch = (_, watcher) => {
+    stream = watcher;
+    return () => {};
+  };
+  const context = { routes: { watch }, closed: new AbortController().signal };
+  const watched = watchProved(context, "", async () => balance);
+  t.after(watched.subscribe(() => {}));
+  await stream.opened();
+  for (const height of [500, 900]) {
+    balance += 1;
+    stream.event({ height, transactions: 0 });
+    await eventually(() => watched.get() === balance);
+  }
 });

@@ -41,9 +41,14 @@ export function watchProved<T>(
   const update = (next: T | undefined) => next !== value.get() && set(next);
   const [value, set] = live<T | undefined>(undefined, () => {
     isWatched = true;
-    const stop = routes.watch<{ transactions: number }>(`${base}/events`, {
+    let height: number | undefined;
+    const stop = routes.watch<{ height: number; transactions: number }>(`${base}/events`, {
       opened: refresh,
-      event: (block) => void (block.transactions > 0 && refresh()),
+      event(block) {
+        // A node that catches up from a snapshot skips blocks, which may have had transactions.
+        if (block.transactions > 0 || block.height - 1 !== height) void refresh();
+        height = block.height;
+      },
     });
     return () => {
       isWatched = false;
