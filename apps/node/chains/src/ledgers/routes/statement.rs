@@ -8,7 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use aether_consensus::proto::{block::Block, item::Item};
+use aether_consensus::{
+    GroupId,
+    proto::{block::Block, item::Item},
+};
 use aether_core::PublicKey;
 use aether_ledger::{
     Address, EventPosition, Ledger as Machine, Mempool, NodeKey, Signers, Transaction,
@@ -191,15 +194,13 @@ impl Statement<'_> {
     ) -> Result<Vec<LedgerChange>, Problem> {
         let chain = self.mempool.group().id();
         let header = *block.header();
-        let included: Vec<_> =
-            transactions(block).map(|transaction| (transaction.id(&chain), transaction)).collect();
+        let included: Vec<_> = distinct(chain, transactions(block)).collect();
         if included.is_empty() {
             return Ok(Vec::new());
         }
         let epochs = Epochs::load(self.joined, header.epoch).await?;
         let proposer = epochs.key(header.epoch, header.proposer);
         let proposer = Signers::one(proposer).address();
-        let mut known = BTreeSet::new();
         let matters = |id: &TransactionId, transaction: &Transaction| {
             proposer == self.address
                 || transaction.sender() == self.address
@@ -219,8 +220,7 @@ impl Statement<'_> {
         let done = done.await.map_err(submit_problem)?;
         let mut changes = Vec::new();
         for ((id, transaction), (is_done, is_charged)) in included.into_iter().zip(done) {
-            // A duplicated transaction took effect only once.
-            if !(is_done || is_charged) || !known.insert(id) {
+            if !(is_done || is_charged) {
                 continue;
             }
             let change = |kind, (from, to), amount, token| LedgerChange {
@@ -309,13 +309,12 @@ impl Statement<'_> {
     ) -> Result<u64, Problem> {
         let chain = self.mempool.group().id();
         let height = block.header().height;
-        for transaction in transactions(block) {
+        for (id, transaction) in distinct(chain, transactions(block)) {
             let coins = match ciborium::from_reader(&transaction.call[..]) {
                 Ok(Call::Stake { validator: to, coins }) if to == *validator => Some(coins),
                 Ok(Call::Redeem { validator: of }) if of == *validator && height < until => None,
                 _ => continue,
             };
-            let id = transaction.id(&chain);
             let done = self.mempool.group().query_local(move |ledger: &Machine<Tokens>, view| {
                 ledger.receipt(view, &id).is_some_and(|receipt| receipt.height == height)
             });
@@ -325,6 +324,16 @@ impl Statement<'_> {
         }
         Ok(stake)
     }
+}
+
+/// Pairs transactions with their ids. A block may repeat one, which took effect only once.
+fn distinct(
+    chain: GroupId,
+    transactions: impl Iterator<Item = Transaction>,
+) -> impl Iterator<Item = (TransactionId, Transaction)> {
+    let mut known = BTreeSet::new();
+    let identified = transactions.map(move |transaction| (transaction.id(&chain), transaction));
+    identified.filter(move |(id, _)| known.insert(*id))
 }
 
 /// A balance change: kind, sender and recipient, amount, and token.
