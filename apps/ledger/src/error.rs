@@ -86,7 +86,7 @@ pub enum MempoolError {
     /// The mempool cannot determine whether the request id was already used for a different call.
     #[error(
         "cannot check whether the request id is unused, because the account has made too many \
-         calls other than payments: use an account that mostly makes payments"
+         calls other than payments: ask a node that has all blocks, or use another account"
     )]
     Unclear,
 }

@@ -1,6 +1,7 @@
 //! `aether ledger`, and the routes behind it.
 
 mod endpoint;
+mod late;
 mod lifecycle;
 mod payments;
 mod recovery;

@@ -16,7 +16,7 @@ use aether_node_frame::{
     typed,
 };
 use aether_tables::csv_writer::{CsvWriter, escape};
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use comfy_table::{Cell, CellAlignment};
 use serde_json::Value;
 
@@ -139,6 +139,13 @@ async fn rows(
         if before.is_none() {
             start_height = page.begins_after;
             start_time = times.start.max(page.time_ms);
+            let lacks_start = page.begins_after > 0 && page.time_ms >= times.start;
+            ensure!(
+                !(period.month.is_some() && lacks_start),
+                "the month's statement would be incomplete, because this node lacks the blocks \
+                 before {}: ask a node that has all blocks, or leave out --month",
+                Wall::from_secs(page.time_ms / 1000)
+            );
         }
     }
     if times.start > 0 {
