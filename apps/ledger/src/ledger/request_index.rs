@@ -8,7 +8,7 @@
 //! A long chain takes longer to scan than a client waits. So the scan's progress is kept in the
 //! index, and the next lookup continues it.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
+use std::{collections::BTreeMap, ops::RangeInclusive, panic::AssertUnwindSafe, sync::Arc};
 
 use aether_consensus::{Group, SubmitError, View};
 use aether_ledger_client::{Receipt, Signers, Transaction, TransactionId};
@@ -47,8 +47,9 @@ pub(crate) struct RequestIndex {
     len: usize,
     /// The height of the state that the index describes.
     height: u64,
-    /// Held by the lookup that scans, so that concurrent lookups don't repeat its work.
-    scanning: Arc<Mutex<()>>,
+    /// Held by the lookup that scans, so that concurrent lookups don't repeat its work. The lock
+    /// guards no data, so [`Ledger`] stays unwind safe.
+    scanning: AssertUnwindSafe<Arc<Mutex<()>>>,
 }
 
 struct AccountRequests {

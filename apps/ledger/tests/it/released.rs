@@ -19,3 +19,5 @@ const _: () = {
     };
 };
 const _: fn(&mut aether_ledger::Host<'_>) = |host| host.tell(b"tag", &host.moment().height);
+const _: fn(&aether_ledger::Ledger<aether_ledger::tokens::Tokens>) -> &dyn std::panic::UnwindSafe =
+    |ledger| ledger;
