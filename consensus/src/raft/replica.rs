@@ -88,6 +88,8 @@ pub(super) struct Replica {
     max_waiting: usize,
     /// The term and leader to which local requests were last sent.
     addressed: Option<(u64, ReplicaId)>,
+    /// Whether the leader's messages have shown that this follower needs no snapshot.
+    is_log_matched: bool,
     /// The last message of each member, except those of earlier releases.
     heard: BTreeMap<ReplicaId, LastMessage>,
     /// A fetched snapshot that the protocol has yet to install or reject.
@@ -163,6 +165,7 @@ impl Replica {
             published: watch::Sender::new(published),
             max_waiting: options.max_waiting,
             addressed: None,
+            is_log_matched: false,
             heard: BTreeMap::new(),
             fetched: None,
             next_join: now,

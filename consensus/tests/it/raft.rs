@@ -1,5 +1,6 @@
 //! Raft groups on real nodes, over loopback.
 
+mod catching_up;
 mod comparison;
 mod slow_links;
 

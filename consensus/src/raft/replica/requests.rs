@@ -9,7 +9,7 @@ use crate::{
     raft::{
         links::{Envelope, Links},
         proposals::{BatchHead, Turn},
-        proto::{Body, Input, Message, Payload, Raft, ReplicaId, lateness::LastMessage},
+        proto::{Body, Input, LogId, Message, Payload, Raft, ReplicaId, lateness::LastMessage},
     },
     simplex::proto::item::CommandBatchId,
 };
@@ -59,7 +59,23 @@ impl Replica {
                 Turn::Early | Turn::Past => return,
             }
         }
+        let is_log_matched = self.is_log_matched_after(&message.body);
         self.raft.handle(now, Input::Message { from, message });
+        if self.raft.leader() == Some(from) {
+            self.is_log_matched = is_log_matched;
+        }
+    }
+
+    /// Whether the log is known to match the leader's, given another message from the leader.
+    fn is_log_matched_after(&self, body: &Body) -> bool {
+        let has =
+            |id: LogId| id.index <= self.raft.commit() || self.raft.log().id(id.index) == Some(id);
+        match body {
+            Body::Append { prev: id, .. } | Body::Compacted { base: id } => has(*id),
+            // In a busy group, the committed entry may still be on its way here.
+            Body::Heartbeat { commit, .. } => self.is_log_matched || has(*commit),
+            _ => self.is_log_matched,
+        }
     }
 
     /// Counts the members whose messages are late as heard, and returns whether there were any.
@@ -90,15 +106,18 @@ impl Replica {
         batch.into_iter().chain(self.reads.next_at()).min()
     }
 
-    /// Returns the leader, once this replica has a state that it trusts. Without one it may need a
-    /// snapshot, which would cost the commands in flight their replies.
+    /// Returns the leader, once this replica has a state that it trusts and a log that matches the
+    /// leader's. Until then it may need a snapshot, which would cost the commands in flight their
+    /// replies.
     fn addressee(&self) -> Option<ReplicaId> {
         self.raft
             .leader()
+            .filter(|leader| self.is_log_matched || *leader == self.raft.id())
             .filter(|_| self.executor.head.applied.last.index > 0 && !self.is_suspect())
     }
 
     pub(super) fn pass_requests(&mut self, now: Time) {
+        self.is_log_matched &= self.raft.leader().is_some_and(|leader| leader != self.raft.id());
         let Some(leader) = self.addressee() else { return };
         let current = Some((self.raft.term(), leader));
         let is_new = std::mem::replace(&mut self.addressed, current) != current;
