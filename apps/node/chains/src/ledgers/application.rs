@@ -23,6 +23,7 @@ use aether_node_api::{
 };
 use futures::future::{BoxFuture, FutureExt as _};
 
+use super::routes::Redemptions;
 use crate::groups::{Application, BallotResult, GROUP, Member, Recoverable};
 
 pub(super) const LEDGER: Kind =
@@ -52,7 +53,8 @@ impl Application for LedgerApplication {
             let mempool = tokens::open(node, genesis, options, Bounds::default()).await;
             let mempool = mempool.map_err(|error| error_chain(&error))?;
             let key = node.secret_key().clone();
-            Ok(Arc::new(LedgerMember { mempool, key }) as Arc<dyn Member>)
+            let redemptions = Redemptions::default();
+            Ok(Arc::new(LedgerMember { mempool, redemptions, key }) as Arc<dyn Member>)
         }
         .boxed()
     }
@@ -65,6 +67,7 @@ impl Application for LedgerApplication {
 /// This node's running member of a ledger.
 pub(super) struct LedgerMember {
     pub(super) mempool: Mempool<Tokens>,
+    pub(super) redemptions: Redemptions,
     /// The key that this node votes with.
     key: SecretKey,
 }

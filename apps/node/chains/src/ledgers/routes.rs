@@ -4,6 +4,7 @@ mod blocks;
 mod events;
 mod lists;
 mod proofs;
+mod redemptions;
 mod rules;
 mod signing;
 mod staking;
@@ -43,6 +44,7 @@ use futures::future::{FutureExt as _, join_all, try_join};
 use serde::Deserialize;
 use utoipa_axum::routes;
 
+pub(super) use self::redemptions::Redemptions;
 use super::{Api, application::LedgerMember, explorer};
 use crate::groups::{
     GroupEntry, found, group_problem, outdated_nodes, submit_problem, with_deadline,
@@ -421,7 +423,11 @@ async fn current(api: &Api, ledger: &str) -> Result<GroupEntry, Problem> {
 
 /// Returns the mempool of a group, which must be an open ledger.
 fn mempool_of(joined: &GroupEntry) -> Result<&Mempool<Tokens>, Problem> {
-    let Some(LedgerMember { mempool, .. }) = joined.downcast().map_err(group_problem)? else {
+    Ok(&member_of(joined)?.mempool)
+}
+
+fn member_of(joined: &GroupEntry) -> Result<&LedgerMember, Problem> {
+    let Some(member) = joined.downcast().map_err(group_problem)? else {
         let detail = format!(
             "{:?} is not a ledger: use the `{}` commands, or create a ledger with \
              `aether ledger init`",
@@ -430,7 +436,7 @@ fn mempool_of(joined: &GroupEntry) -> Result<&Mempool<Tokens>, Problem> {
         );
         return Err(Problem::new(StatusCode::CONFLICT, detail));
     };
-    Ok(mempool)
+    Ok(member)
 }
 
 fn parse_address(text: &str) -> Result<Address, Problem> {

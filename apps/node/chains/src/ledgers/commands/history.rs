@@ -142,7 +142,7 @@ async fn rows(
             let lacks_start = page.begins_after > 0 && page.time_ms >= times.start;
             ensure!(
                 !(period.month.is_some() && lacks_start),
-                "the month's statement would be incomplete, because this node lacks the blocks \
+                "the month's statement would be incomplete, because this node lacks blocks from \
                  before {}: ask a node that has all blocks, or leave out --month",
                 Wall::from_secs(page.time_ms / 1000)
             );

@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_consensus::{
-    View,
+    GroupId, View,
     proto::{block::Block, leaders::Leaders},
 };
+use aether_core::PublicKey;
 use aether_ledger::{
     Ledger as Machine, Mempool, Refused, Transaction, TransactionId, endpoint, tokens::Tokens,
 };
@@ -241,6 +242,18 @@ pub(super) async fn read_blocks(
     with_deadline(None, reading).await
 }
 
+/// Returns a block's transactions with their ids. A block may repeat one, which took effect only
+/// once.
+pub(super) fn distinct_transactions(
+    chain: GroupId,
+    block: &Block,
+) -> impl Iterator<Item = (TransactionId, Transaction)> {
+    let mut known = BTreeSet::new();
+    let identified = aether_ledger::transactions(block)
+        .map(move |transaction| (transaction.id(&chain), transaction));
+    identified.filter(move |(id, _)| known.insert(*id))
+}
+
 /// The validator set and leader schedule of each epoch.
 pub(super) struct Epochs(Vec<(Validators, Leaders)>);
 
@@ -271,6 +284,11 @@ impl Epochs {
     fn epoch(&self, epoch: u64) -> &(Validators, Leaders) {
         let known = usize::try_from(epoch).ok().and_then(|epoch| self.0.get(epoch));
         known.expect("epochs were loaded up to the block's epoch")
+    }
+
+    /// Returns the key of a validator, by its index in an epoch.
+    pub(super) fn key(&self, epoch: u64, index: u16) -> PublicKey {
+        self.validators(epoch).get(index).expect("a final block has valid validator indices").key
     }
 
     pub(super) fn validators(&self, epoch: u64) -> &Validators {

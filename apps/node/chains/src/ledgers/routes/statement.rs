@@ -3,21 +3,12 @@
 //! Application events are indexed by account, but fees and stakes appear only in transactions.
 //! Blocks are therefore scanned backwards, skipping those that can't be relevant.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeMap;
 
-use aether_consensus::{
-    GroupId,
-    proto::{block::Block, item::Item},
-};
-use aether_core::PublicKey;
+use aether_consensus::proto::block::Block;
 use aether_ledger::{
-    Address, EventPosition, Ledger as Machine, Mempool, NodeKey, Signers, Transaction,
-    TransactionId,
+    Address, EventPosition, Mempool, Signers, Transaction, TransactionId,
     tokens::{Call, Symbol, Tokens, TransferEvent},
-    transactions,
 };
 use aether_node_api::{
     ledgers::{
@@ -33,8 +24,8 @@ use axum::{
 use serde::Deserialize;
 
 use super::{
-    blocks::{Epochs, is_charged, ledger_genesis, read_blocks},
-    current, mempool_of, parse_address,
+    blocks::{Epochs, distinct_transactions, is_charged, ledger_genesis, read_blocks},
+    current, member_of, mempool_of, parse_address,
 };
 use crate::{
     groups::{GroupEntry, submit_problem},
@@ -61,9 +52,8 @@ pub(super) struct StatementQuery {
 /// The current balance minus all changes equals the initial balance. An empty page may be followed
 /// by another. Pages end at a block boundary, so they may exceed the limit.
 ///
-/// The amount of a redeemed stake is computed from the genesis and this node's blocks. It can be
-/// wrong if the stake changed in a block at or below `begins_after`; use a node with all blocks in
-/// that case.
+/// The statement covers the blocks above the last page's `begins_after`. On a node that lacks the
+/// first blocks, it also ends at a redeemed stake whose amount may depend on those blocks.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/statement",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -90,29 +80,40 @@ pub(super) async fn statement(
     let mut changes = Vec::new();
     let end = to.saturating_sub(MAX_BLOCKS);
     let account = Statement { joined: &joined, mempool, address };
-    while to > status.begins_after && to > end && changes.len() < limit {
-        let after = to.saturating_sub(PAGE).max(status.begins_after);
+    let mut begins_after = status.begins_after;
+    // The time of a block that this node has, but can't account for.
+    let mut unknown_block_time = None;
+    while to > begins_after && to > end && changes.len() < limit {
+        let after = to.saturating_sub(PAGE).max(begins_after);
         let blocks = read_blocks(mempool, after, to).await?;
         let transfers = account.events(after, to).await?;
         to = after;
         for block in blocks.iter().rev() {
-            changes.extend(account.changes(block, &transfers).await?);
+            match account.changes(block, &transfers).await {
+                Ok(found) => changes.extend(found),
+                Err(ChangesError::LacksEarlierBlocks) => {
+                    begins_after = block.header().height;
+                    unknown_block_time = Some(block.header().time);
+                    break;
+                }
+                Err(ChangesError::Failed(problem)) => return Err(problem),
+            }
             if changes.len() >= limit {
                 to = block.header().height - 1;
                 break;
             }
         }
     }
-    let is_whole = to <= status.begins_after;
-    let time_ms = match status.begins_after {
-        0 => ledger_genesis(&joined)?.time,
-        first => match read_blocks(mempool, first, first + 1).await?.first() {
+    let time_ms = match (unknown_block_time, begins_after) {
+        (Some(time), _) => time,
+        (None, 0) => ledger_genesis(&joined)?.time,
+        (None, first) => match read_blocks(mempool, first, first + 1).await?.first() {
             Some(block) => block.header().time,
             None => 0,
         },
     };
-    let next = (!is_whole).then_some(to + 1);
-    Ok(Json(LedgerStatement { changes, next, begins_after: status.begins_after, time_ms }))
+    let next = (to > begins_after).then_some(to + 1);
+    Ok(Json(LedgerStatement { changes, next, begins_after, time_ms }))
 }
 
 /// The query parameter for a page of accounts.
@@ -191,10 +192,10 @@ impl Statement<'_> {
         &self,
         block: &Block,
         transfers: &Transfers,
-    ) -> Result<Vec<LedgerChange>, Problem> {
+    ) -> Result<Vec<LedgerChange>, ChangesError> {
         let chain = self.mempool.group().id();
         let header = *block.header();
-        let included: Vec<_> = distinct(chain, transactions(block)).collect();
+        let included: Vec<_> = distinct_transactions(chain, block).collect();
         if included.is_empty() {
             return Ok(Vec::new());
         }
@@ -241,7 +242,7 @@ impl Statement<'_> {
             if is_done
                 && sender == self.address
                 && let Some((kind, way, amount, token)) =
-                    self.call_effect(&transaction, header.height).await?
+                    self.call_effect(&id, &transaction, header.height).await?
             {
                 changes.push(change(kind, way, amount, token));
             }
@@ -253,9 +254,10 @@ impl Statement<'_> {
     /// Returns the effect of one of the account's own calls that emitted no event.
     async fn call_effect(
         &self,
+        id: &TransactionId,
         transaction: &Transaction,
         height: u64,
-    ) -> Result<Option<Effect>, Problem> {
+    ) -> Result<Option<Effect>, ChangesError> {
         let me = self.address;
         let stakes = Address::of_application("stakes");
         let Ok(call) = ciborium::from_reader(&transaction.call[..]) else { return Ok(None) };
@@ -265,75 +267,27 @@ impl Statement<'_> {
             }
             Call::Burn { token, amount } => Some((LedgerKind::Burn, (me, me), amount, Some(token))),
             Call::Stake { coins, .. } => Some((LedgerKind::Stake, (me, stakes), coins, None)),
-            Call::Redeem { validator } => {
-                let coins = self.redeemed(&validator, height).await?;
+            Call::Redeem { .. } => {
+                let redemptions = &member_of(self.joined)?.redemptions;
+                let coins = redemptions.amount(self.joined, me, id, height).await?;
+                let coins = coins.ok_or(ChangesError::LacksEarlierBlocks)?;
                 Some((LedgerKind::Stake, (stakes, me), coins, None))
             }
             _ => None,
         })
     }
-
-    /// Returns a validator's stake at the time it was redeemed in block `height`.
-    async fn redeemed(&self, validator: &NodeKey, height: u64) -> Result<u64, Problem> {
-        let group = self.mempool.group();
-        let config = group.query_local(|ledger, _| ledger.beginning().clone());
-        let config = config.await.map_err(submit_problem)?;
-        let first = config.stakes.iter().find(|(key, _, _)| key == validator);
-        let mut stake = first.map_or(0, |(_, _, coins)| *coins);
-        let lost = config.staking.map_or(0, |staking| u64::from(staking.lost.min(100)));
-        let mut at = group.status().await.map_err(submit_problem)?.begins_after;
-        let mut offences = BTreeSet::new();
-        while at < height {
-            let to = (at + PAGE).min(height);
-            for block in read_blocks(self.mempool, at, to).await? {
-                stake = self.stake_after(&block, height, validator, stake).await?;
-                for (epoch, index) in equivocations(&block) {
-                    let offender = Epochs::load(self.joined, epoch).await?.key(epoch, index);
-                    if offender == validator.0 && offences.insert((epoch, index)) {
-                        stake -= stake / 100 * lost;
-                    }
-                }
-            }
-            at = to;
-        }
-        Ok(stake)
-    }
-
-    /// Returns a validator's stake after a block, ignoring the redemption at height `until`.
-    async fn stake_after(
-        &self,
-        block: &Arc<Block>,
-        until: u64,
-        validator: &NodeKey,
-        mut stake: u64,
-    ) -> Result<u64, Problem> {
-        let chain = self.mempool.group().id();
-        let height = block.header().height;
-        for (id, transaction) in distinct(chain, transactions(block)) {
-            let coins = match ciborium::from_reader(&transaction.call[..]) {
-                Ok(Call::Stake { validator: to, coins }) if to == *validator => Some(coins),
-                Ok(Call::Redeem { validator: of }) if of == *validator && height < until => None,
-                _ => continue,
-            };
-            let done = self.mempool.group().query_local(move |ledger: &Machine<Tokens>, view| {
-                ledger.receipt(view, &id).is_some_and(|receipt| receipt.height == height)
-            });
-            if done.await.map_err(submit_problem)? {
-                stake = coins.map_or(0, |coins| stake + coins);
-            }
-        }
-        Ok(stake)
-    }
 }
 
-/// Pairs transactions with their ids. A block may repeat one, which took effect only once.
-fn distinct(
-    chain: GroupId,
-    transactions: impl Iterator<Item = Transaction>,
-) -> impl Iterator<Item = (TransactionId, Transaction)> {
-    let mut known = BTreeSet::new();
-    let identified = transactions.map(move |transaction| (transaction.id(&chain), transaction));
-    identified.filter(move |(id, _)| known.insert(*id))
+/// Why the changes that a block made are unknown.
+enum ChangesError {
+    LacksEarlierBlocks,
+    Failed(Problem),
+}
+
+impl From<Problem> for ChangesError {
+    fn from(problem: Problem) -> Self {
+        Self::Failed(problem)
+    }
 }
 
 /// A balance change: kind, sender and recipient, amount, and token.
@@ -342,20 +296,4 @@ type Effect = (LedgerKind, (Address, Address), u64, Option<Symbol>);
 fn kind_of(from: &Address, to: &Address) -> LedgerKind {
     let escrows = Address::of_application("escrow");
     if *from == escrows || *to == escrows { LedgerKind::Escrow } else { LedgerKind::Payment }
-}
-
-/// Returns the epoch and validator index of each equivocation that a block proves.
-fn equivocations(block: &Block) -> Vec<(u64, u16)> {
-    let offences = block.items().filter_map(|item| match Item::decode(item) {
-        Ok(Item::Evidence(offence)) => Some((offence.epoch(), offence.offender())),
-        _ => None,
-    });
-    offences.collect()
-}
-
-impl Epochs {
-    /// Returns the key of a validator, by its index in an epoch.
-    fn key(&self, epoch: u64, place: u16) -> PublicKey {
-        self.validators(epoch).get(place).expect("a final block has valid validator indices").key
-    }
 }
