@@ -1,5 +1,5 @@
-//! Subscriptions: the cursors of one WebSocket. They read stored blocks, so a slow client or a
-//! member that catches up from a snapshot misses nothing.
+//! Subscriptions: the cursors of one WebSocket. They read stored blocks, so a slow client misses
+//! nothing that this node keeps.
 
 use std::{
     collections::BTreeMap,
