@@ -2,12 +2,12 @@
 # Kills a ledger's node (SIGKILL) at each step by which payments get to disk, and looks whether all is
 # there when it starts again.
 #
-#   apps/node/tests/kills.sh [STEPS]     so many writes and syncs of each file; 10 unless said
+#   apps/node/tests/kills.sh [STEPS]     at most so many writes and syncs of each file; 10 unless said
 #
 # The steps are system calls: the node is killed as it begins its first write to its log of votes,
 # then, on the same data, as it begins the second, and so on; then at each sync; and the same with the
-# journal of its storage engine. Whatever a kill between two of them leaves on disk, one of these
-# leaves too. Needs strace. AETHER_BUILT names a folder with an `aether` that is built already.
+# record of that log's synced length, and with the journal of its storage engine.
+# Needs strace. AETHER_BUILT names a folder with an `aether` that is built already.
 set -euo pipefail
 steps=${1:-10}
 if ! strace -qq -o /dev/null true 2>/dev/null; then
@@ -55,15 +55,45 @@ end() {
 # Whether what was acknowledged is final, each once, and the balance is what came of it.
 look() {
     # It answers once the node has caught up with all that is final; the history says what is here.
-    local has paid id
+    local has paid missing
     has=$(ledger balance dev bob)
     ledger history dev bob --limit 100000 -o json | grep '"kind":"payment"' >"$scratch/history" || true
-    while read -r id; do
-        paid=$(grep -c "\"id\":\"$id\"" "$scratch/history" || true)
-        [[ $paid == 1 ]] || fail "the payment $id was acknowledged, and is there $paid times"
-    done <"$scratch/paid"
+    missing=$(comm -23 <(sort "$scratch/paid") \
+        <(sed 's/.*"id":"\([0-9a-f]*\)".*/\1/' "$scratch/history" | sort | uniq -u))
+    [[ -z $missing ]] || fail "these payments were acknowledged, and aren't there once: $missing"
     paid=$(wc -l <"$scratch/history")
     [[ $has == $((1000000 + paid)) ]] || fail "$paid coins were paid, and $has are there"
+}
+
+# Pays until the node is dead. Fails if it outlives 200 payments.
+pay_until_killed() {
+    for _ in {1..200}; do
+        ledger send dev bob 1 --from alice >>"$scratch/paid" 2>"$scratch/refusal" && continue
+        timeout 30 tail --pid "$node" --sleep-interval 0.02 -f /dev/null ||
+            fail "a payment failed on a running node: $(cat "$scratch/refusal")"
+        return 0
+    done
+    return 1
+}
+
+# kill_at_each CALL FILE: kills the node at its first such call, then at its second, and so on. The
+# journal is written only now and then, so the payments may not reach its later steps.
+kill_at_each() {
+    local step reached=0
+    for ((step = 1; step <= steps && step == reached + 1; step++)); do
+        at="$1 $step of ${2##*/}"
+        if ! start strace -f -qq -o /dev/null -P "$2" -e trace="$1" \
+            -e inject="$1:signal=KILL:when=$step" || pay_until_killed; then
+            reached=$step
+        fi
+        end KILL
+        start || fail "it doesn't start: $(cat "$scratch/log")"
+        look
+        end INT
+    done
+    ((reached > 0)) || fail "the node never made that call: correct the calls in this script"
+    echo "$reached kills at $1 of ${2##*/}"
+    kills=$((kills + reached))
 }
 
 at="no step"
@@ -72,25 +102,11 @@ start || fail "$(cat "$scratch/log")"
 ledger send dev bob 1 --from alice >>"$scratch/paid"
 end INT
 kills=0
-for file in "$AETHER_DATA"/store/logs/group-[0-9a-f]*.log "$AETHER_DATA"/store/engine/0.jnl; do
-    for call in write fdatasync; do
-        for ((step = 1; step <= steps; step++)); do
-            at="$call $step of $(basename "$file")"
-            if start strace -f -qq -o /dev/null -P "$file" -e trace=write,fdatasync \
-                -e inject="$call:signal=KILL:when=$step"; then
-                # Paid until it is dead; a journal is synced now and then, and not at each payment.
-                for ((payment = 0; payment < 4 * steps; payment++)); do
-                    ledger send dev bob 1 --from alice >>"$scratch/paid" 2>/dev/null || break
-                done
-            fi
-            end KILL
-            kills=$((kills + 1))
-            start || fail "it doesn't start: $(cat "$scratch/log")"
-            look
-            end INT
-        done
-    done
-done
+kill_at_each pwrite64 "$AETHER_DATA"/store/logs/group-[0-9a-f]*.log
+kill_at_each fdatasync "$AETHER_DATA"/store/logs/group-[0-9a-f]*.log
+kill_at_each pwrite64 "$AETHER_DATA"/store/logs/group-[0-9a-f]*.kept
+kill_at_each write "$AETHER_DATA"/store/engine/0.jnl
+kill_at_each fdatasync "$AETHER_DATA"/store/engine/0.jnl
 
 # Another node, which executes all of that anew, comes to the same state.
 at="all"
