@@ -78,6 +78,9 @@ def main() -> None:
         others = [other.ready() for other in others]
         if is_new:
             form_broker(node, *others)
+        else:
+            # A read waits for a leader. Until then the node may not know its newest streams.
+            node.queue("list")
     http.server.HTTPServer(("127.0.0.1", int(flags["m"])), Ready).serve_forever()
 
 
