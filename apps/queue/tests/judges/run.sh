@@ -2,7 +2,7 @@
 # Has unchanged clients of NATS, Faktory and beanstalkd use three nodes.
 #
 #   run.sh            the quick judges
-#   run.sh all        also the clients' own test suites, which take half an hour
+#   run.sh all        also the clients' own test suites, which take half an hour on an idle machine
 #   run.sh JUDGE...   some of them
 #
 #   core      NATS without a broker: answers as by nats-server, services, TLS

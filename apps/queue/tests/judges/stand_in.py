@@ -5,7 +5,6 @@ others, and then answers at the monitoring port, by which the suites know that a
 """
 
 import argparse
-import http.server
 import os
 import re
 import tempfile
@@ -55,10 +54,16 @@ def start_server(flags: dict, folder: str) -> Node:
     return node
 
 
-class Ready(http.server.BaseHTTPRequestHandler):
-    def do_GET(self) -> None:
-        self.send_response(200 if self.path == "/varz" else 404)
-        self.end_headers()
+def report_ready(port: int) -> None:
+    # The import is slow, and one test gives a server only half a second to listen.
+    import http.server
+
+    class Ready(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200 if self.path == "/varz" else 404)
+            self.end_headers()
+
+    http.server.HTTPServer(("127.0.0.1", port), Ready).serve_forever()
 
 
 def main() -> None:
@@ -81,7 +86,7 @@ def main() -> None:
         else:
             # A read waits for a leader. Until then the node may not know its newest streams.
             node.queue("list")
-    http.server.HTTPServer(("127.0.0.1", int(flags["m"])), Ready).serve_forever()
+    report_ready(int(flags["m"]))
 
 
 main()

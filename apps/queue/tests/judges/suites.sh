@@ -65,7 +65,7 @@ verdict() {
 
 stand_in() {
     mkdir bin
-    printf '#!/usr/bin/env bash\nexec python %q "$@"\n' "$here/stand_in.py" >bin/nats-server
+    printf '#!/usr/bin/env bash\nexec python -S %q "$@"\n' "$here/stand_in.py" >bin/nats-server
     chmod +x bin/nats-server
 }
 
