@@ -8,7 +8,7 @@
 #                                                commits unless given
 #
 #   seeds     20,000 seeds of every simulation, and    AETHER_SEEDS says another number
-#             a twentieth of that of those that play years; then seeds that are new
+#             a twentieth of that of those that play years or crash a store; then seeds that are new
 #   model     every execution of two views in a group with a Byzantine validator; and all other
 #             tests that `cargo test` leaves out as long
 #   values    100,000 values of each kind, written and read through each pair of APIs; and 5,000 payments
@@ -16,7 +16,7 @@
 #             and 100,000 exchanges in which no visitor sees anything of another;
 #             and each role's rights in a closed mesh
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
-#             and 160 of a ledger's node, one at each step to the disk; and ten minutes of
+#             and up to 200 of a ledger's node, one at each step to the disk; and ten minutes of
 #             a group at full load; validators on full disks
 #   spaces    ten simulated years of devices that are killed, and 2,000 real kills; 10,000 histories
 #             of edits, removals and versions, and as many of a private space; and 200 seeds of

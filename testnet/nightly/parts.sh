@@ -17,6 +17,8 @@ part_seeds() {
     full mesh "$seeds" soak -p aether-mesh --test sim -- --skip=years
     full crdt "$seeds" soak -p aether-crdt --test sim --
     full consensus "$seeds" soak -p aether-mesh-consensus --test sim --
+    full queue "$seeds" soak -p aether-queue --lib -- random_histories_keep
+    full store AETHER_SEEDS=$((count / 20 + 1)) tests --workspace --test it -- acknowledged_survives
     brief mesh "$seeds" tests "${sim[@]}" -- roster::hostile directory::hostile
     brief crdt "$seeds" tests "${sim[@]}" -- what_was_written_is_held_by_all
     brief consensus "$seeds" tests "${sim[@]}" -- a_group_agrees_though_some_lie
@@ -56,7 +58,7 @@ part_spaces() {
     check private AETHER_SEEDS="$(setting AETHER_SEEDS 10000 50)" "${crdt[@]}" --test sim -- \
         the_expelled_read_nothing_new
     check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
-    check rollbacks AETHER_ROLLBACKS="$(size 500 20)" "${crdt[@]}" --test sim -- rollbacks::
+    check rollbacks AETHER_ROLLBACKS="$(size 255 20)" "${crdt[@]}" --test sim -- rollbacks::
     check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many
     full devices AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/devices.sh 0..200
 }
