@@ -184,6 +184,7 @@ if [[ $way_back == true ]]; then
     replace 1 "$old"
     echo "node 1 is back at the release"
 else
+    [[ $release != "$last_release" ]] || fail "there must be a way back to the last release"
     echo "there is no way back"
 fi
 

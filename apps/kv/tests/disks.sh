@@ -137,6 +137,13 @@ flip() {
     done <copies
 }
 
+# end_healthy INT|KILL NAME: ends a member that must still be running. INT must stop it cleanly.
+end_healthy() {
+    kill "-$1" "${pids[$2]}" || fail "$2 has ended by itself"
+    wait "${pids[$2]}" 2>/dev/null || [[ $1 == KILL ]] || fail "$2 didn't stop cleanly"
+    unset "pids[$2]"
+}
+
 # damage stopped|killed journal|table: corrupts a member, and restarts it next to a member that
 # missed the last writes. If these two formed a majority, writes that only the third has would be
 # lost.
@@ -144,11 +151,11 @@ damage() {
     choose leader
     local behind=${others[0]} intact=${others[1]} signal=INT row
     [[ $1 == stopped ]] || signal=KILL
-    end INT "$behind"
+    end_healthy INT "$behind"
     advance
     row=$(tail -n 5 acknowledged | head -n 1)
-    end "$signal" "$intact"
-    end "$signal" "$victim"
+    end_healthy "$signal" "$intact"
+    end_healthy "$signal" "$victim"
     case $2 in
     journal) flip "$row" "$victim"/store/engine/*.jnl "$victim/store/logs/raft-journal.log" ;;
     table) flip "$(head -n 1 acknowledged)" "$victim"/store/engine/keyspaces/*/tables/* ;;

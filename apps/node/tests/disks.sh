@@ -110,7 +110,9 @@ start_e() {
 start_e "${failing[@]}"
 on e space create guests >/dev/null
 written=0
-while on e map put guests all "$written" 1 2>/dev/null; do written=$((written + 1)); done
+while ((written < 1000)) && on e map put guests all "$written" 1 2>/dev/null; do
+    written=$((written + 1))
+done
 ((written < 1000)) || fail "no sync has failed"
 [[ $(health e live) == *'"ok":false'* ]] ||
     fail "after a failed sync a node says that it is well"

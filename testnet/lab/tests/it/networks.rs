@@ -39,15 +39,15 @@ fn full(full: usize, short: usize) -> usize {
     if env::var_os(FULL).is_some() { full } else { short }
 }
 
+/// Reports that a test is skipped. A full run must skip nothing.
+fn skip(reason: &str) {
+    assert!(env::var_os(FULL).is_none(), "{FULL} is set, but this test can't run: {reason}");
+    eprintln!("nothing tried: {reason}");
+}
+
 /// Returns `None` if namespaces can't be created, in which case the test is skipped.
 fn world() -> Option<World> {
-    match World::new() {
-        Ok(world) => Some(world),
-        Err(error) => {
-            eprintln!("nothing tried: {error}");
-            None
-        }
-    }
+    World::new().inspect_err(|error| skip(&error.to_string())).ok()
 }
 
 fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {

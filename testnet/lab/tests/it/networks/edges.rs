@@ -52,7 +52,7 @@ fn each_visitor_gets_a_near_edge_that_is_alive() {
         .count()
         < 3
     {
-        return eprintln!("nothing tried: unbound, dig and /dev/net/tun are needed");
+        return super::skip("unbound, dig and /dev/net/tun are needed");
     }
     let (folder, mut edges) = (tempfile::tempdir().unwrap(), Vec::<Node>::new());
     let regions = [(); 3].map(|()| (world.public().unwrap(), world.public().unwrap()));
