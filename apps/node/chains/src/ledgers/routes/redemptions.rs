@@ -21,7 +21,7 @@ const MAX_OWNERS: usize = 1024;
 /// The number of blocks read at a time.
 const PAGE: u64 = 128;
 
-/// The scans of a ledger's blocks. They outlive a request that times out, so the next one continues.
+/// The scans of a ledger's blocks. They outlive a request that times out, so the next goes on.
 #[derive(Default)]
 pub(in crate::ledgers) struct Redemptions(Mutex<BTreeMap<Address, Scan>>);
 
@@ -93,7 +93,7 @@ enum Change {
 }
 
 impl Scan {
-    /// Reads the next blocks, up to `last` at most. If it is cancelled, no block is applied in part.
+    /// Reads the next blocks, up to `last` at most. If cancelled, it applies no block in part.
     async fn read_page(
         &mut self,
         joined: &GroupEntry,
