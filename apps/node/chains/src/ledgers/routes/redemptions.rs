@@ -7,6 +7,7 @@ use aether_consensus::proto::{block::Block, item::Item};
 use aether_core::PublicKey;
 use aether_ledger::{Address, NodeKey, TransactionId, tokens::Call};
 use aether_node_api::problem::Problem;
+use axum::http::StatusCode;
 use tokio::sync::Mutex;
 
 use super::{
@@ -52,7 +53,12 @@ impl Redemptions {
         }
         let scan = scans.entry(owner).or_insert(start);
         while scan.height < height {
+            let next = scan.height + 1;
             scan.read_page(joined, owner, height).await?;
+            if scan.height < next {
+                let detail = format!("failed to read block {next}: try again, or ask another node");
+                return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
+            }
         }
         Ok(scan.redeemed.get(id).copied())
     }
