@@ -5,8 +5,13 @@ use std::{collections::BTreeSet, process::Command};
 use crate::house::{root, workspace};
 
 /// These build no engine, so they don't ask for the shared features.
-const APART: [&str; 4] =
-    ["aether-chaos", "aether-features", "aether-features-external", "aether-rules"];
+const APART: [&str; 5] = [
+    "aether-chaos",
+    "aether-checks",
+    "aether-features",
+    "aether-features-external",
+    "aether-rules",
+];
 
 const ADVICE: &str = "run `cargo hakari generate`, and see testnet/features/src/lib.rs";
 

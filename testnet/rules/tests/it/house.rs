@@ -77,8 +77,8 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
                 "testnet/features" | "testnet/features/external" => {
                     develops || from == "testnet/features"
                 }
-                // Any package may use the simulator in its tests.
-                "testnet/sim" => develops || from.starts_with("testnet/"),
+                // Any package may use these in its tests.
+                "testnet/checks" | "testnet/sim" => develops || from.starts_with("testnet/"),
                 _ if from == "testnet/sim" => to == "mesh/core",
                 _ => rank(&to) < Some(height),
             };
