@@ -50,19 +50,21 @@ pub struct Outcome {
 /// Runs a test over seeds.
 ///
 /// By default it runs the regression seeds, then seeds 0, 1, 2 and so on. The first seed is run
-/// twice, to check that the traces match. Three environment variables change this:
+/// twice, to check that the traces match. Four environment variables change this:
 ///
 /// | variable | effect |
 /// |---|---|
 /// | `AETHER_SEEDS` | overrides the test's number of seeds |
 /// | `AETHER_SECONDS` | continues with fresh seeds until this many seconds have passed |
 /// | `AETHER_SEED` | runs only this seed, twice, and requires no counters |
+/// | `FULL_SIZE=1` | runs all seeds of [`seeds_up_to`](Self::seeds_up_to) |
 #[derive(Clone, Debug)]
 pub struct Runner {
     package: String,
     target: String,
     test: String,
     seeds: u64,
+    until_covered: bool,
     regressions: Vec<u64>,
     required: Vec<&'static str>,
 }
@@ -76,6 +78,7 @@ impl Runner {
             target: "--test sim".into(),
             test: test.into(),
             seeds: 5,
+            until_covered: false,
             regressions: Vec::new(),
             required: Vec::new(),
         }
@@ -92,6 +95,18 @@ impl Runner {
     #[must_use]
     pub fn seeds(mut self, seeds: u64) -> Self {
         self.seeds = seeds;
+        self.until_covered = false;
+        self
+    }
+
+    /// Like [`seeds`](Self::seeds), but stops once all [counters](Self::sometimes) are hit.
+    ///
+    /// All regression seeds run, and at least one seed in total. The run doesn't stop early if
+    /// `FULL_SIZE=1` or `AETHER_SEEDS` is set.
+    #[must_use]
+    pub fn seeds_up_to(mut self, seeds: u64) -> Self {
+        self.seeds = seeds;
+        self.until_covered = true;
         self
     }
 
@@ -158,6 +173,10 @@ impl Runner {
             let outcome =
                 if index == 0 { self.run_twice(seed, body) } else { self.run_once(seed, body) };
             summary.add(&outcome?);
+            let may_stop = self.until_covered && !plan.full && index + 1 >= self.regressions.len();
+            if may_stop && summary.sometimes.missing(&self.required).is_empty() {
+                break;
+            }
         }
         let mut fresh = unseen_seed();
         while monotonic().duration_since(started) < plan.time {
@@ -242,6 +261,8 @@ impl fmt::Display for Summary {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Plan {
     seeds: u64,
+    /// Whether all seeds run, even if fewer hit the required counters.
+    full: bool,
     time: Duration,
     replay: Option<u64>,
 }
@@ -252,8 +273,10 @@ impl Plan {
             let parse = |text: String| text.trim().parse().map_err(|_| EnvError { name, text });
             get(name).map(parse).transpose()
         };
+        let requested = number("AETHER_SEEDS")?;
         Ok(Self {
-            seeds: number("AETHER_SEEDS")?.unwrap_or(seeds),
+            seeds: requested.unwrap_or(seeds),
+            full: requested.is_some() || get("FULL_SIZE").is_some_and(|value| value == "1"),
             time: Duration::from_secs(number("AETHER_SECONDS")?.unwrap_or(0)),
             replay: number("AETHER_SEED")?,
         })
@@ -303,7 +326,7 @@ mod tests {
         (runner.run_plan(plan, &mut summary, monotonic(), &body), summary)
     }
 
-    const FIVE: Plan = Plan { seeds: 5, time: Duration::ZERO, replay: None };
+    const FIVE: Plan = Plan { seeds: 5, full: false, time: Duration::ZERO, replay: None };
 
     #[test]
     fn the_environment_overrides_the_test() {
@@ -312,7 +335,9 @@ mod tests {
             Plan::read(5, |name| get(name).map(|(_, value)| (*value).into()))
         };
         assert_eq!(read(&[]), Ok(FIVE));
-        assert_eq!(read(&[("AETHER_SEEDS", "70")]), Ok(Plan { seeds: 70, ..FIVE }));
+        assert_eq!(read(&[("AETHER_SEEDS", "70")]), Ok(Plan { seeds: 70, full: true, ..FIVE }));
+        assert_eq!(read(&[("FULL_SIZE", "1")]), Ok(Plan { full: true, ..FIVE }));
+        assert_eq!(read(&[("FULL_SIZE", "0")]), Ok(FIVE));
         let minute = Plan { time: Duration::from_secs(60), ..FIVE };
         assert_eq!(read(&[("AETHER_SECONDS", "60")]), Ok(minute));
         assert_eq!(read(&[("AETHER_SEED", " 17\n")]), Ok(Plan { replay: Some(17), ..FIVE }));
@@ -334,6 +359,28 @@ mod tests {
     }
 
     #[test]
+    fn seeds_up_to_stops_once_the_counters_are_hit() {
+        let taken = |runner: &Runner, plan: &Plan| {
+            let taken = RefCell::new(Vec::new());
+            let (result, _) = follow(runner, plan, |run| {
+                taken.borrow_mut().push(run.seed);
+                outcome(&run)
+            });
+            assert!(result.is_ok());
+            taken.into_inner()
+        };
+        let runner = || Runner::new("p", "t").seeds_up_to(5).sometimes(&["third"]);
+        assert_eq!(taken(&runner(), &FIVE), [0, 0, 1, 2, 3]);
+        assert_eq!(taken(&runner().regressions(&[3, 99]), &FIVE), [3, 3, 99]);
+        assert_eq!(taken(&runner().sometimes(&[]), &FIVE), [0, 0]);
+
+        let all = [0, 0, 1, 2, 3, 4];
+        assert_eq!(taken(&runner().sometimes(&["third", "never"]), &FIVE), all);
+        assert_eq!(taken(&runner(), &Plan { full: true, ..FIVE }), all);
+        assert_eq!(taken(&runner().seeds(5), &FIVE), all);
+    }
+
+    #[test]
     fn a_replay_takes_one_seed() {
         let runner = Runner::new("p", "t").regressions(&[99]);
         let taken = RefCell::new(Vec::new());
@@ -347,7 +394,7 @@ mod tests {
 
     #[test]
     fn time_left_goes_to_seeds_beyond_the_first() {
-        let plan = Plan { seeds: 1, time: Duration::from_secs(86_400), replay: None };
+        let plan = Plan { seeds: 1, time: Duration::from_secs(86_400), ..FIVE };
         let taken = RefCell::new(Vec::new());
         let (result, summary) = follow(&Runner::new("p", "t"), &plan, |run| {
             taken.borrow_mut().push(run.seed);
