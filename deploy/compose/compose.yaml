@@ -17,7 +17,7 @@ x-settings: &settings
   AETHER_KV__TRUST_NETWORK: "true"
 
 x-node: &node
-  image: ${AETHER_IMAGE:-localhost/aether:0.1.1}
+  image: ${AETHER_IMAGE:-localhost/aether:0.1.2}
   restart: unless-stopped
   read_only: true
   tmpfs: [/tmp]
