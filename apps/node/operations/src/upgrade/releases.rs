@@ -131,6 +131,15 @@ pub const RELEASES: &[Release] = &[
             "going back while new rules wait for a quorum: that release doesn't wait",
         ],
     },
+    Release {
+        name: "1820453",
+        formats: Formats { store: 2, blobs: 1 },
+        lacks_kinds: &[],
+        follows_recoveries: true,
+        has_new_rules: true,
+        lacks_settings: &[],
+        avoid: &[],
+    },
 ];
 
 impl Release {

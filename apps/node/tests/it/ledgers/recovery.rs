@@ -26,7 +26,7 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
     until("the link to end", || async { status().await.linked.is_empty() }).await;
     let silent = failure(&run(&two, &["recover", "coins", "--validator", &lost]), 1);
     assert!(silent.contains("doesn't answer"), "{silent}");
-    let way_back = || stdout(&output(&mut two.aether(&["upgrade", "check"])));
+    let way_back = || stdout(&output(&mut two.aether(&["upgrade", "check", "--to", "585bb69"])));
     assert!(way_back().contains("yes, to release 585bb69"));
     let new = done(&two, &["recover", "coins"]);
     let closed = way_back();
