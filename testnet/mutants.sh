@@ -1,8 +1,13 @@
 #!/usr/bin/env bash
-# Breaks a crate in many small ways, one at a time, and says which of them its tests catch.
+# Breaks crates in many small ways, one at a time, and says which of them their tests catch.
 #
-#   testnet/mutants.sh CRATE [PATTERN]   CRATE is a package, such as aether-crdt; PATTERN (a glob
-#                                        such as '*fork*') picks mutants by name
+#   testnet/mutants.sh [OPTION...] CRATES [PATTERN]
+#
+#   CRATES      a package such as aether-crdt, several with commas between them, or `all`
+#   PATTERN     picks mutants by name: a glob such as '*fork*'
+#   --draw N    tries only so many of these, drawn at random
+#   --seed N    repeats a draw
+#   --list      only prints the mutants' packages and names
 #
 # The mutants of a crate stand in `mutants.txt` beside its manifest. Each is a paragraph:
 #
@@ -11,118 +16,216 @@
 #   - a line as it stands, found exactly once
 #   + the line that takes its place; none, and the line is gone
 #
-# Several lines of each kind are one block. Lines `! ARGUMENTS` before them all say which tests are
-# run, and with what, such as `! --no-default-features --lib`: one line after the other, until a test
-# fails. The work is done in a copy, which shares a target folder with the next run. Status: 0 all
-# caught, 1 some survived, 2 it can't be told: some don't compile, or nothing could be run.
+# Several lines of each kind are one block. Lines `! ARGUMENTS` before them all are stages of tests,
+# such as `! --no-default-features --lib`. They run in turn until a test fails, each for at most
+# MUTANT_SECONDS, or ten minutes. The work is done in a copy, with the libraries of the tests' build.
+#
+# Status: 0 all caught, 1 some survived or timed out, 2 some don't compile, or nothing could be run.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
 
 fail() { echo "mutants: $1" >&2; exit 2; }
 
-crate=${1-}
+count='' seed=$((RANDOM << 15 | RANDOM)) is_list=false
+while [[ ${1-} == -* ]]; do
+    case $1 in
+        -h | --help) exec sed -n '2,/^set /s/^# \?//p' testnet/mutants.sh ;;
+        --list) is_list=true ;;
+        --draw | --seed)
+            [[ ${2-} =~ ^[0-9]+$ ]] || fail "$1 takes a number, not '${2-}'"
+            if [[ $1 == --draw ]]; then count=$2; else seed=$2; fi
+            shift
+            ;;
+        *) fail "unknown option $1: see --help" ;;
+    esac
+    shift
+done
+(($# == 1 || $# == 2)) || fail "usage: testnet/mutants.sh [OPTION...] CRATES [PATTERN]"
 pattern=${2-*}
-[[ -n $crate ]] || fail "which crate? usage: testnet/mutants.sh CRATE [PATTERN]"
-manifest=$(cargo pkgid --package "$crate" 2>/dev/null) || fail "there is no package $crate here"
-manifest=${manifest#*file://}
-folder=${manifest%%#*}
-folder=${folder#"$root"/}
-list=$folder/mutants.txt
-[[ -f $list ]] || fail "$list isn't there: $crate has no list of mutants"
 
-work=$(mktemp --directory)
-trap 'rm -rf "$work"' EXIT
-# All is touched: what a run that was ended left built of a mutant is older.
-git ls-files -z --cached --others --exclude-standard | while IFS= read -r -d '' file; do
-    # What is deleted and not committed is still listed.
-    if [[ -f $file ]]; then printf '%s\0' "$file"; fi
-done | tar --create --null --files-from - | tar --extract --touch --directory "$work"
-export CARGO_TARGET_DIR=$root/target/mutants
-export CARGO_INCREMENTAL=1 CARGO_PROFILE_DEV_DEBUG=0 PROPTEST_MAX_SHRINK_ITERS=0
-# CI denies warnings, which many mutants cause.
-unset RUSTC_WORKSPACE_WRAPPER
-mapfile -t stages < <(sed -n 's/^! \?//p' "$list")
-[[ ${#stages[@]} -gt 0 ]] || stages=("")
-# A mutant may loop for ever, so tests get ten minutes, and a build an hour. The first test that fails
-# closes the pipe, which ends the others.
-run() {
-    local limit=10m
-    [[ $* != *--no-run ]] || limit=1h
-    (cd "$work" && timeout "$limit" cargo test --locked --package "$crate" "$@") 2>&1 |
-        sed '/^test .* FAILED$/q' >"$work/log"
-}
-# All tests, or those with something in their names. Status: 0 all pass, 1 some fail, 2 they don't
-# compile or start.
-suite() {
-    local stage arguments
-    for stage in "${stages[@]}"; do
-        read -ra arguments <<<"$stage"
-        run "${arguments[@]}" --no-run || return 2
-        run "${arguments[@]}" -- "$@" && continue
-        grep -q '^running [0-9]* test' "$work/log" && return 1
-        return 2
+declare -A folders=()
+for list in {*,*/*,*/*/*}/mutants.txt; do
+    [[ -f $list && $list != target/* ]] || continue
+    folders[$(awk -F'"' '/^name = / { print $2; exit }' "${list%/*}/Cargo.toml")]=${list%/*}
+done
+IFS=, read -ra crates <<<"$1"
+[[ $1 != all ]] || crates=("${!folders[@]}")
+
+# Prints the package and name of each mutant that was asked for.
+candidates() {
+    local crate name
+    for crate in "${crates[@]}"; do
+        [[ ${folders[$crate]-} ]] || fail "$crate has no mutants.txt; these have: ${!folders[*]}"
+        sed -n 's/^= //p' "${folders[$crate]}/mutants.txt" | while IFS= read -r name; do
+            # shellcheck disable=SC2053
+            if [[ $name == $pattern ]]; then echo "$crate $name"; fi
+        done
     done
 }
-# Tests that are named like a file's module, such as log::proto::feed, and then like its feature, such as
-# log or document: they catch most of its mutants, and soon.
-near() {
-    local feature
-    feature=$(cut -d/ -f2 <<<"${1%.rs}")
-    suite "$(cut -d/ -f2-4 --output-delimiter=:: <<<"${1%.rs}")" && suite "${feature%s}"
+
+# Keeps the lines with the lowest hashes, which are the same on any machine.
+draw() {
+    local line hash
+    while IFS= read -r line; do
+        hash=$(sha256sum <<<"$seed $line")
+        echo "${hash%% *} $line"
+    done | LC_ALL=C sort | awk -v count="$count" 'NR <= count' | cut -d' ' -f2-
 }
 
-echo "$crate: its tests, as it stands"
-suite || { tail -40 "$work/log" >&2; fail "they fail without a mutant"; }
+# Copies the tree with its dates, and links the built libraries, so that Cargo finds them fresh.
+# Compilers replace those files and never write into them, so no mutant reaches the tests' build.
+make_copy() {
+    local file
+    mkdir -p "$work/tree" "$work/target/debug/deps"
+    git ls-files -z --cached --others --exclude-standard | while IFS= read -r -d '' file; do
+        # What is deleted and not committed is still listed.
+        if [[ -f $file ]]; then printf '%s\0' "$file"; fi
+    done | xargs --null cp --archive --parents --target-directory "$work/tree"
+    cp --archive "$target"/debug/{.fingerprint,build} "$work/target/debug"
+    find "$target/debug/deps" -name 'lib*' ! -name '*.[do]' \
+        -exec cp --link --target-directory "$work/target/debug/deps" {} +
+}
 
-name='' file='' old='' new='' caught=0
-survived=() broken=()
+stop_cargo() {
+    [[ -z $running ]] || kill -KILL -- "-$running" 2>/dev/null || true
+    running=''
+}
 
-try() {
-    [[ -n $name ]] || return 0
-    # shellcheck disable=SC2053
-    [[ $name == $pattern ]] || { name=; return 0; }
-    local path=$work/$folder/$file text changed
-    [[ -f $path ]] || fail "$name: $folder/$file isn't there"
-    [[ -n $old ]] || fail "$name: it says no line that it breaks"
-    text=$(<"$path")
-    changed=${text/"$old"/"$new"}
-    [[ $changed != "$text" ]] || fail "$name: $folder/$file has no such line as $old"
-    [[ ${text#*"$old"} != *"$old"* ]] || fail "$name: $folder/$file has that more than once: $old"
-    printf '%s\n' "$changed" >"$path"
+first_failure() { sed -n '/^test .* FAILED$/{s/^test \([^ ]*\).*/\1/p;q}' "$work/log"; }
+
+# run SECONDS ARGUMENT...: runs `cargo test` in the copy, up to the first test that fails.
+run() {
     local status=0
-    { near "$file" && suite; } || status=$?
-    case $status in
-        0)
-            survived+=("$name")
-            printf 'SURVIVED  %s\n' "$name"
-            ;;
-        1)
-            caught=$((caught + 1))
-            printf 'caught    %-60s %s\n' "$name" "$(sed -n 's/^test \(.*\) \.\.\. FAILED$/\1/p' "$work/log")"
-            ;;
-        *)
-            tail -20 "$work/log" >&2
-            broken+=("$name")
-            printf 'BROKEN    %s\n' "$name"
-            ;;
-    esac
-    printf '%s\n' "$text" >"$path"
-    name=
+    : >"$work/log"
+    # The second package gives dependencies the features that they were built with. `timeout` makes
+    # a process group.
+    timeout "$1" cargo test --locked --target-dir "$work/target" --package "$crate" \
+        --package aether-features-external --config "profile.dev.package.$crate.incremental=true" \
+        "${@:2}" >"$work/log" 2>&1 </dev/null &
+    running=$!
+    while kill -0 "$running" && [[ -z $(first_failure) ]]; do sleep 0.1; done
+    [[ -z $(first_failure) ]] || stop_cargo
+    wait $! || status=$?
+    stop_cargo
+    return $status
+} 2>/dev/null
+
+# run_stage INDEX [FILTER]: sets `outcome`, and succeeds if all tests pass.
+run_stage() {
+    local arguments status=0
+    read -ra arguments <<<"${stages[$1]}"
+    [[ " ${arguments[*]} " == *" -- "* ]] || arguments+=(--)
+    outcome=BROKEN
+    run 3600 --no-run "${arguments[@]}" || return
+    run "${MUTANT_SECONDS:-600}" "${arguments[@]}" "${@:2}" || status=$?
+    if ((status == 0)); then
+        outcome=SURVIVED
+    elif [[ $(first_failure) ]]; then
+        outcome=caught
+    elif ((status == 124)); then
+        outcome=TIMEOUT
+    elif grep -qE 'signal: [0-9]+, SIG(ABRT|SEGV)' "$work/log"; then
+        outcome=caught
+    fi
+    return $status
 }
 
-while IFS= read -r line || [[ -n $line ]]; do
-    case $line in
-        '= '*) try; name=${line#= } file='' old='' new='' ;;
-        '- '* | -) line=${line#-}; line=${line# }; old+=${old:+$'\n'}$line ;;
-        '+ '* | +) line=${line#+}; line=${line# }; new+=${new:+$'\n'}$line ;;
-        '#'* | '!'* | '') ;;
-        *) [[ -n $name && -z $file ]] || fail "$list: what is this line? $line"; file=$line ;;
-    esac
-done <"$list"
-try
+# Fails unless a stage has tests, and they pass without a mutant.
+check_stage() {
+    echo "$crate: testing ${stages[$1]:-all} without a mutant"
+    run_stage "$1" || { tail -n 40 "$work/log" >&2; fail "the tests fail without a mutant"; }
+    grep -q '^test result: ok. [1-9]' "$work/log" || fail "no test matches ${stages[$1]}"
+}
 
-echo "$((caught + ${#survived[@]})) mutants, $caught caught"
-[[ ${#broken[@]} -eq 0 ]] || fail "${#broken[@]} more don't compile"
-[[ ${#survived[@]} -eq 0 ]] || exit 1
-[[ $caught -gt 0 ]] || fail "no mutant's name is like $pattern"
+# read_mutant NAME: sets `file`, `old` and `new`.
+read_mutant() {
+    local line name=''
+    file='' old='' new=''
+    while IFS= read -r line || [[ -n $line ]]; do
+        [[ $line != '= '* ]] || name=${line#= }
+        [[ $name == "$1" ]] || continue
+        case $line in
+            '- '* | -) old+=${old:+$'\n'}${line:2} ;;
+            '+ '* | +) new+=${new:+$'\n'}${line:2} ;;
+            '= '* | '#'* | '!'* | '') ;;
+            *) [[ -z $file ]] || fail "$1: what is this line? $line"; file=$line ;;
+        esac
+    done <"$folder/mutants.txt"
+}
+
+# try NAME: tests one mutant, and prints the outcome.
+try() {
+    read_mutant "$1"
+    local path=$folder/$file text feature stage
+    [[ -f $path ]] || fail "$1: $path isn't there"
+    [[ -n $old ]] || fail "$1: it says no line that it breaks"
+    text=$(<"$path")
+    [[ $text == *"$old"* ]] || fail "$1: $path has no such line as $old"
+    [[ $text != *"$old"*"$old"* ]] || fail "$1: $path has that more than once: $old"
+    printf '%s\n' "${text/"$old"/"$new"}" >"$path"
+    # Tests that are named like the file's module, such as log::proto::feed, and then like its
+    # feature, such as log or document, catch most of its mutants, and soon.
+    feature=$(cut -d/ -f2 <<<"${file%.rs}")
+    if run_stage 0 "$(cut -d/ -f2-4 --output-delimiter=:: <<<"${file%.rs}")" &&
+        run_stage 0 "${feature%s}"; then
+        for stage in "${!stages[@]}"; do
+            ((stage == 0)) || later_stages[stage]=$stage
+            run_stage "$stage" || break
+        done
+    fi
+    [[ $outcome == caught || $outcome == SURVIVED ]] || tail -n 20 "$work/log" >&2
+    printf '%-9s %-60s %s\n' "$outcome" "$1" "$(first_failure)"
+    tally[$outcome]=$((${tally[$outcome]} + 1))
+    printf '%s\n' "$text" >"$path"
+}
+
+try_crate() {
+    local folder=${folders[$crate]} stages later_stages=() name stage
+    cd "$root"
+    rm -rf "$work"/{tree,target}
+    cargo test --locked --quiet --package "$crate" --lib --no-run || fail "$crate doesn't compile"
+    make_copy
+    cd "$work/tree"
+    mapfile -t stages < <(sed -n 's/^! \?//p' "$folder/mutants.txt")
+    ((${#stages[@]})) || stages=("")
+    check_stage 0
+    while IFS= read -r name; do try "$name"; done < <(sed -n "s/^$crate //p" <<<"$chosen")
+    # Most mutants need no later stage, so those are built only when one does.
+    for stage in "${later_stages[@]}"; do check_stage "$stage"; done
+}
+
+chosen=$(candidates)
+[[ $chosen ]] || fail "no mutant's name is like $pattern"
+if [[ $count ]]; then
+    chosen=$(draw <<<"$chosen")
+    [[ $chosen ]] || fail "--draw takes a number from 1"
+    echo "to repeat this draw: testnet/mutants.sh --draw $count --seed $seed ${*@Q}" >&2
+fi
+chosen=$(LC_ALL=C sort --stable --key 1,1 <<<"$chosen")
+if $is_list; then
+    echo "$chosen"
+    exit
+fi
+
+# CI denies warnings, which many mutants cause. And the quick sizes of tests must catch them.
+unset RUSTC_WORKSPACE_WRAPPER FULL_SIZE
+[[ ${CARGO_INCREMENTAL-} != 0 ]] || unset CARGO_INCREMENTAL
+export PROPTEST_MAX_SHRINK_ITERS=0
+target=$(cargo metadata --format-version 1 --no-deps |
+    sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
+mkdir -p "$target/mutants"
+work=$(mktemp --directory --tmpdir="$target/mutants")
+# Tests that are killed leave their temporary folders behind.
+TMPDIR=$(mktemp --directory)
+export TMPDIR
+running=''
+trap 'stop_cargo; rm -rf "$work" "$TMPDIR"' EXIT
+trap 'exit 130' INT TERM
+
+declare -A tally=([caught]=0 [SURVIVED]=0 [TIMEOUT]=0 [BROKEN]=0)
+for crate in $(cut -d' ' -f1 <<<"$chosen" | uniq); do try_crate; done
+echo "$(wc -l <<<"$chosen") mutants, ${tally[caught]} caught, ${tally[SURVIVED]} survived," \
+    "${tally[TIMEOUT]} timed out"
+((tally[BROKEN] == 0)) || fail "${tally[BROKEN]} don't compile, or their tests were killed"
+((tally[SURVIVED] + tally[TIMEOUT] == 0))
