@@ -3,22 +3,54 @@
 #
 #   testnet/fuzz.sh [--quick] [SECONDS] [FOLDER/TARGET ...]     60 seconds each; all unless named
 #   testnet/fuzz.sh --list
+#   testnet/fuzz.sh --next COUNT     names the targets that were fuzzed longest ago
+#   testnet/fuzz.sh --check          only checks the types of all targets, on the tests' build
 #
 # By default all crates are optimized, instrumented and checked by AddressSanitizer. With --quick
 # only ours are instrumented, without optimization, and the dependencies are those of the tests.
 # AETHER_FUZZ_SEED fixes the fuzzer's seed.
 #
 # A target such as mesh/envelope is the file mesh/fuzz/targets/envelope.rs. Each line of
-# FOLDER/fuzz/seeds/TARGET.txt, with printf's escapes, is an input to start from. Findings are kept
-# in FOLDER/fuzz/artifacts, and make the status 1.
+# FOLDER/fuzz/seeds/TARGET.txt, with printf's escapes, is an input to start from. A run continues with
+# FOLDER/fuzz/corpus. Findings are kept in FOLDER/fuzz/artifacts, and make the status 1.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 list() { printf '%s\n' {*,*/*}/fuzz/targets/*.rs | sed 's|/fuzz/targets||; s|\.rs$||'; }
 
+# next COUNT: among targets that have never run, the folders take turns.
+next() {
+    local target ended
+    local -A seen=()
+    [[ $1 =~ ^[1-9][0-9]*$ ]] ||
+        { echo "fuzz.sh: invalid count '$1': expected a number, such as 10" >&2; exit 2; }
+    for target in $(list); do
+        ended=$(cat "${target%/*}/fuzz/corpus/${target##*/}.passed" 2>/dev/null) || true
+        seen[${target%/*}]=$((${seen[${target%/*}]-0} + 1))
+        echo "${ended:-0} ${seen[${target%/*}]} $target"
+    done | sort -k1,1n -k2,2n | awk -v count="$1" 'NR <= count { print $3 }'
+}
+
+check_types() {
+    local passed all
+    FUZZ_CHECKED=$(mktemp --directory)
+    export FUZZ_CHECKED
+    trap 'rm -rf "$FUZZ_CHECKED"' EXIT
+    touch "$FUZZ_CHECKED/passed"
+    rustc --edition 2024 --crate-type lib --emit metadata --out-dir "$FUZZ_CHECKED" \
+        testnet/fuzz/libfuzzer_sys.rs
+    RUSTDOC=$PWD/testnet/fuzz/rustdoc cargo test --locked --workspace --doc --no-fail-fast
+    passed=$(wc -l <"$FUZZ_CHECKED/passed")
+    all=$(list | wc -l)
+    echo "$passed of $all fuzz targets have the right types"
+    ((passed == all))
+}
+
 is_quick=false
 case ${1-} in
     --list) list; exit ;;
+    --next) next "${2-}"; exit ;;
+    --check) check_types; exit ;;
     --quick) is_quick=true; shift ;;
 esac
 seconds=${1:-60}
@@ -79,6 +111,7 @@ run() {
         -seed="${AETHER_FUZZ_SEED:-0}" -artifact_prefix="$folder/artifacts/$name/" \
         "$folder/corpus/$name" >"$work/last.log" 2>&1; then
         echo "$1: $(awk '$2 == "DONE" { print substr($1, 2), "inputs,", $4, "edges" }' "$work/last.log")"
+        date +%s >"$folder/corpus/$name.passed"
     else
         grep -v '^#[0-9]' "$work/last.log" | tail -n 100
         echo "$1: FAILED; repeat it with: $program $folder/artifacts/$name/*"
