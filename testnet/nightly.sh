@@ -1,14 +1,18 @@
 #!/usr/bin/env bash
 # Runs the long checks, and says in the end which of them found something:
 #
-#   testnet/nightly.sh [PART | PART/CHECK ...]   all of them unless named
+#   testnet/nightly.sh --minutes N [...]         a round for two cores, with new seeds: as many as
+#                                                fit, from the one that passed longest ago
+#   testnet/nightly.sh [PART | PART/CHECK ...]   at the full sizes below; all of them unless named
 #   testnet/nightly.sh --short [...]             shortened, on the build of `cargo test`
-#   testnet/nightly.sh --list [--short] [...]    only prints the checks' names
+#   testnet/nightly.sh --seed N [...]            with the seeds of an earlier run
+#   testnet/nightly.sh --list [...]              only prints the checks' names, in their order
 #   testnet/nightly.sh --slice [N]               one short check, in rotation; N is the number of
-#                                                commits unless given
+#                                                the day unless given
 #
 #   seeds     20,000 seeds of every simulation, and    AETHER_SEEDS says another number
 #             a twentieth of that of those that play years or crash a store; then seeds that are new
+#   sizes     each package's tests with FULL_SIZE=1
 #   model     every execution of two views in a group with a Byzantine validator; and all other
 #             tests that `cargo test` leaves out as long
 #   values    100,000 values of each kind, written and read through each pair of APIs; and 5,000 payments
@@ -22,12 +26,12 @@
 #             of edits, removals and versions, and as many of a private space; and 200 seeds of
 #             chaos with the last release
 #   store     300 histories of a key-value store        AETHER_HISTORIES
-#             under faults, with clock jumps if there is faketime; 200 kills of all its members;
+#             under faults, with clock jumps; 200 kills of all its members;
 #             100 drills of an operator               AETHER_DRILLS
 #             slow, full and damaged disks;
 #             the test suites of etcd's clients; and the same histories on openraft
-#   queue     200 histories of a broker under faults; the test suites of NATS's clients;
-#             and ten million messages that wait
+#   queue     200 histories of a broker under faults and clock jumps;
+#             the test suites of NATS's clients; and ten million messages that wait
 #   jobs      jobs over 1 GB and pipelines at full rate, beside sort and DuckDB, while nodes are killed;
 #             5,000 seeds of their simulations; 1,000 jobs with two wrong workers; and their benchmarks
 #   evm       Ethereum's tools under faults and through a balancer, 10,000 transactions beside anvil,
@@ -47,57 +51,47 @@
 #   upgrade   five nodes go from the last release to today's under load, and one back
 #   packages  the portable program, each package, the image, the Compose file and the chart
 #   judges    all of CI's judges, of which one run of CI has only a share
-#   api       whether the libraries' public API still has all of the last release's
+#   api       whether the libraries' public API still has all of the earlier releases'
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS
 #   mutants   every mutant of every crate that has some
 #   bench     everything that is measured
 #
 # testnet/nightly/parts.sh has the commands. AETHER_PROFILE names the cargo profile of the lab and the
-# benchmarks: release, or dev in a short run. Each check's log stays in target/nightly.
-# Status: 0 if no check found anything.
+# benchmarks: release, or dev in rounds and short runs. Logs stay in target/nightly.
+# Outcomes are added to target/nightly/record.tsv, or to the file that NIGHTLY_RECORD names.
+# A check that leaves something out fails, unless testnet/checks/review.sh allows that.
+# Status: 0 if a check has passed and none has failed.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
+source testnet/nightly/attempt.sh
+source testnet/nightly/round.sh
 source testnet/nightly/commands.sh
 source testnet/nightly/parts.sh
 logs=target/nightly
+record=${NIGHTLY_RECORD:-$logs/record.tsv}
 
 refuse() {
     echo "nightly: $1; see testnet/nightly.sh --help" >&2
     exit 2
 }
 
-# check NAME [VARIABLE=VALUE...] COMMAND...: declares a check of the current part, and runs it if it
-# is the wanted one. While none is wanted, prints its name.
-check() {
-    local name=$part/$1 log=$logs/$part-$1.log began=$SECONDS
-    shift
-    [[ $wanted ]] || echo "$name"
-    [[ $wanted == "$name" ]] || return 0
-    (
-        echo "$*"
-        while [[ $1 == *=* ]]; do export "${1?}" && shift; done
-        "$@"
-    ) >"$log" 2>&1 </dev/null
-    case $? in
-    0) echo "$name: ok in $((SECONDS - began)) s" ;;
-    77) echo "$name: SKIPPED: $(tail -n 1 "$log")" ;;
-    *)
-        tail -n 60 "$log"
-        echo "$name: FAILED after $((SECONDS - began)) s; see $log"
-        failed+=("$name")
-        ;;
-    esac
-}
+all_names() { for part in "${parts[@]}"; do "part_$part"; done; }
 
-short='' is_list='' wanted='' asked=() chosen=() failed=()
+short='' minutes='' seed='' is_list='' wanted='' running=''
+asked=() chosen=() passed=() skipped=() failed=() summary=()
 while (($#)); do
     case $1 in
     -h | --help) exec sed -n '2,/^set /s/^# \?//p' testnet/nightly.sh ;;
     --short) short=1 ;;
     --list) is_list=1 ;;
+    --minutes | --seed)
+        [[ ${2-} =~ ^[1-9][0-9]{0,8}$ ]] || refuse "$1 takes 1 to 999999999, not '${2-}'"
+        if [[ $1 == --seed ]]; then seed=$2; else minutes=$2; fi
+        shift
+        ;;
     --slice)
-        turn=${2-$(git rev-list --count HEAD || echo 0)}
+        turn=${2-$(($(now) / 86400))}
         [[ $turn =~ ^[0-9]{1,9}$ && $# -le 2 ]] || refuse "--slice takes one number, not '${*:2}'"
         short=1
         asked+=("${slices[10#$turn % ${#slices[@]}]}")
@@ -108,27 +102,55 @@ while (($#)); do
     esac
     shift
 done
-((${#asked[@]})) || asked=("${parts[@]}")
+[[ ! $short || ! $minutes ]] || refuse "--minutes goes with neither --short nor --slice"
 
-mapfile -t names < <(for part in "${parts[@]}"; do "part_$part"; done)
+# Rounds have the commands of short runs, with sizes of their own.
+if [[ $short ]]; then
+    scale=short seed=${seed:-1} repeat=--short
+elif [[ $minutes ]]; then
+    scale=round short=1 repeat="--minutes $minutes"
+else
+    scale=full repeat=''
+fi
+seed=${seed:-$(((RANDOM << 14 ^ RANDOM) + 1))}
+repeat="testnet/nightly.sh ${repeat:+$repeat }--seed $seed"
+
+mapfile -t names < <(all_names)
+[[ ! $minutes ]] || keep_checks_of_rounds
+((${#asked[@]})) || chosen=("${names[@]}")
 for request in "${asked[@]}"; do
     before=${#chosen[@]}
     for name in "${names[@]}"; do
         if [[ $name == "$request" || $name == "$request"/* ]]; then chosen+=("$name"); fi
     done
-    ((${#chosen[@]} > before)) || refuse "there is no part or ${short:+short }check '$request'"
+    ((${#chosen[@]} > before)) || refuse "there is no part or check '$request' of the size '$scale'"
 done
+if [[ $minutes ]]; then
+    read_record
+    mapfile -t chosen < <(oldest_first "${chosen[@]}")
+fi
 if [[ $is_list ]]; then
     printf '%s\n' "${chosen[@]}"
     exit
 fi
 
-mkdir -p "$logs"
-for wanted in "${chosen[@]}"; do
-    part=${wanted%/*}
-    "part_$part"
-done
+mkdir -p "$logs" "$(dirname "$record")"
+touch "$record" || refuse "failed to write to $record"
+commit=$(git describe --always --dirty --exclude '*' 2>/dev/null || echo unknown)
+trap stop_running EXIT
+trap 'exit 130' INT TERM
+echo "commit $commit; to repeat a check with this run's seeds: $repeat PART/CHECK"
+if [[ $minutes ]]; then
+    run_round
+else
+    for name in "${chosen[@]}"; do attempt "$name"; done
+fi
+
+printf '\n==> %d of %d checks passed in %d min, with seed %d\n' \
+    ${#passed[@]} ${#chosen[@]} $((SECONDS / 60)) "$seed"
+printf '%s\n' "${summary[@]}"
 if ((${#failed[@]})); then
-    echo "to repeat what failed: testnet/nightly.sh ${short:+--short }${failed[*]}"
+    echo "to repeat what failed: $repeat ${failed[*]}"
     exit 1
 fi
+((${#passed[@]})) || { echo "FAILED: no check ran to its end"; exit 1; }

@@ -8,18 +8,35 @@ for variable in AETHER_{CHAOS_SEEDS,CLUSTER_SEEDS,DRILLS,FUZZ_SECONDS,HISTORIES,
     unset "$variable"
 done
 
-# size FULL SHORT: prints the one that applies.
-size() { if [[ $short ]]; then echo "$2"; else echo "$1"; fi; }
+# size FULL SHORT [ROUND]: prints the one that applies. A round has the short one, unless given.
+size() {
+    case $scale in
+    full) echo "$1" ;;
+    short) echo "$2" ;;
+    round) echo "${3-$2}" ;;
+    esac
+}
 
-# setting VARIABLE FULL SHORT: the same, unless the caller has set the variable.
-setting() { echo "${given[$1]:-$(size "$2" "$3")}"; }
+# seeds FULL SHORT [ROUND]: prints a range of so many seeds. That of a round is new.
+seeds() {
+    local first
+    first=$(size 0 0 "$seed")
+    echo "$first..$((first + $(size "$@")))"
+}
 
-# Like `check`, but only in a full run, or only in a short one.
+# setting VARIABLE FULL SHORT [ROUND]: the same, unless the caller has set the variable.
+setting() { echo "${given[$1]:-$(size "${@:2}")}"; }
+
+# Like `check`, but only in a full run, in all but a full run, or in all but a short run.
 full() { [[ $short ]] || check "$@"; }
 brief() { [[ ! $short ]] || check "$@"; }
+long() { [[ $scale == short ]] || check "$@"; }
 
-# tests CARGO-ARGUMENT... -- [FILTER | --OPTION=VALUE]...: runs tests, with those that are marked as
-# long. A filter that matches none fails, or a test that was renamed would silently stop running.
+build_tests() { cargo test --locked --workspace --no-run; }
+
+# tests CARGO-ARGUMENT... -- [FILTER | --OPTION=VALUE]...: runs tests at their full sizes, with
+# those that are marked as long. A filter that matches none fails, or a test that was renamed would
+# silently stop running.
 tests() {
     local cargo=(cargo test --locked --no-fail-fast) listed filter
     while [[ $1 != -- ]]; do cargo+=("$1") && shift; done
@@ -31,7 +48,7 @@ tests() {
             return 1
         }
     done
-    "${cargo[@]}" "$@"
+    FULL_SIZE=${FULL_SIZE-1} "${cargo[@]}" "$@"
 }
 
 # Runs tests with optimization and assertions.
@@ -40,7 +57,30 @@ soak() { tests --profile soak "$@"; }
 # The cargo profile of the lab and the benchmarks. Unoptimized, 25 nodes overload a small machine.
 profile() { setting AETHER_PROFILE release dev; }
 
-lab() { AETHER_PROFILE=$(profile) testnet/run.sh ${short:+--seed 1} "$@"; }
+lab() { AETHER_PROFILE=$(profile) testnet/run.sh --seed "$seed" "$@"; }
+
+# Runs the lab with clocks that jump.
+lab_with_jumps() {
+    if command -v faketime >/dev/null; then
+        export AETHER_CLOCK_JUMPS=1
+    else
+        testnet/checks/omit.sh chaos/clocks "clock jumps need faketime"
+    fi
+    lab "$@"
+}
+
+chaos() {
+    local folder
+    folder=$(testnet/built.sh -p aether-node -p aether-chaos) && "$folder/aether-chaos" "$@"
+}
+
+# fuzz_in_turn COUNT SECONDS: fuzzes the targets that have waited longest.
+fuzz_in_turn() {
+    local targets
+    mapfile -t targets < <(testnet/fuzz.sh --next "$1")
+    echo "to repeat it: AETHER_FUZZ_SEED=$seed testnet/fuzz.sh --quick $2 ${targets[*]}"
+    testnet/fuzz.sh --quick "$2" "${targets[@]}"
+}
 
 # Builds the program and the benchmarks, and prints their folder.
 measured_programs() {
@@ -69,7 +109,8 @@ bench_packaged() {
     local folder
     folder=$(measured_programs) || return
     [[ $short ]] || cargo build --locked --profile dist -p aether-node || return
-    bench program --aether "${CARGO_TARGET_DIR:-target}/dist/aether" --beside "$folder/aether"
+    bench program --floors --aether "${CARGO_TARGET_DIR:-target}/dist/aether" \
+        --beside "$folder/aether"
 }
 
 # optimized SCRIPT...: runs a script on the program that the benchmarks use.

@@ -1,14 +1,27 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # Sourced by nightly.sh: the checks of each part. A short run leaves out what CI runs anyway.
 
-parts=(seeds model values kills spaces store queue jobs evm web tour manual networks systems compat
-    api soak chaos upgrade packages judges fuzz mutants bench)
+parts=(seeds sizes model values kills spaces store queue jobs evm web tour manual networks systems
+    compat api soak chaos upgrade packages judges fuzz mutants bench)
 
 # CI ends with one of these short checks. Each must have fixed seeds, take at most about two minutes,
 # and compile nothing after `cargo test --workspace`.
 slices=(seeds/mesh kills/load values/json store/histories seeds/crdt web/rolling jobs/seeds
     store/drill seeds/consensus queue/histories evm/blocks kills/steps values/privacy
     store/outage)
+
+# The checks of rounds, each with an estimate of its minutes on two cores. A name may be a glob.
+# Checks that have never passed run in this order, so it begins with some of every kind.
+rounds=(
+    seeds/new:5 store/histories:3 api/listing:4 mutants/aether-mesh-store:3 compat/mixed:4
+    chaos/new:8 sizes/aether-mesh-consensus:5 queue/histories:3 fuzz/decoders:18 upgrade/rolling:5
+    kills/load:2 sizes/aether-crdt:6 store/disks:3 spaces/devices:4 mutants/aether-ledger:4
+    sizes/aether-mesh:5 chaos/edges:4 evm/blocks:2 store/outage:2 kills/steps:3 chaos/private:4
+    store/{shards,drill,cluster}:4 kills/disks:4 sizes/aether-node:12 'sizes/*:4' 'values/*:3'
+    'spaces/*:4' seeds/years:4 model/states:5 jobs/{seeds,liars}:3 evm/{genesis,calls}:3
+    web/{histories,rolling,hosts}:3 tour/{discovery,5}:8 networks/hosts:5 'mutants/*:8'
+    model/ignored:25 manual/pages:25 api/released:30
+)
 
 part_seeds() {
     local count
@@ -22,28 +35,42 @@ part_seeds() {
     brief mesh "$seeds" tests "${sim[@]}" -- roster::hostile directory::hostile
     brief crdt "$seeds" tests "${sim[@]}" -- what_was_written_is_held_by_all
     brief consensus "$seeds" tests "${sim[@]}" -- a_group_agrees_though_some_lie
-    full new AETHER_SECONDS=60 tests "${sim[@]}" -- feeds:: a_group a_validator all_restart
-    check years AETHER_SEEDS=$((count / 20 + 1)) tests "${sim[@]}" --test years -- years
+    # The fixed seeds count towards the seconds, so only few of them run.
+    long new AETHER_SECONDS="$(size 60 25)" FRESH_SEED="$seed" FULL_SIZE=0 \
+        tests "${sim[@]}" -- --show-output
+    check years AETHER_SEEDS=$((count / 20 + 1)) tests "${sim[@]}" --test it -- years::
+}
+
+# The lab's networks at their full size are the part `networks`.
+part_sizes() {
+    local package
+    for package in aether-{mesh,mesh-store,crdt,mesh-consensus,cdn,evm,jobs,kv,ledger,queue} \
+        aether-{tables,node,examples,bench,chaos}; do
+        check "$package" FULL_SIZE=1 cargo test --locked --no-fail-fast -p "$package" --tests
+    done
+    check aether-lab FULL_SIZE=1 \
+        cargo test --locked --no-fail-fast -p aether-lab --tests -- --skip=networks::
 }
 
 part_model() {
     full states tests --workspace --test model --
     brief states tests --workspace --test model -- somebody_restarts
-    full ignored tests --workspace --tests -- --ignored \
+    long ignored tests --workspace --tests -- --ignored \
         --skip={networks::,two_views_of_which_a_liar,somebody_restarts,each_role_may_do}
 }
 
 part_values() {
     check json AETHER_SEEDS="$(size 100000 3000)" tests --workspace --lib -- \
         by_every_door read_each_other any_text whatever_is_exported
-    check payments AETHER_PAYMENTS="$(size 5000 200)" tests --workspace --test it -- each_payment
+    check payments AETHER_PAYMENTS="$(size 5000 200)" AETHER_PAYMENTS_SEED="$seed" \
+        tests --workspace --test it -- each_payment
     check pages AETHER_PAGES="$(size 10000 2000)" tests --workspace --test it -- tampering::
     check privacy AETHER_SEEDS="$(size 100 20)" tests --workspace --test it -- privacy::
     check roles tests --workspace --test it -- each_role_may_do
 }
 
 part_kills() {
-    check load AETHER_KILLS="$(setting AETHER_KILLS 200 5)" lab --nodes 2 --stages kills
+    check load AETHER_KILLS="$(setting AETHER_KILLS 200 5 15)" lab --nodes 2 --stages kills
     check steps apps/node/tests/kills.sh "$(size 40 3)"
     check disks apps/node/tests/disks.sh
     check group bench kills --minutes 10
@@ -60,18 +87,17 @@ part_spaces() {
     check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
     check rollbacks AETHER_ROLLBACKS="$(size 255 20)" "${crdt[@]}" --test sim -- rollbacks::
     check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many
-    full devices AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/devices.sh 0..200
+    long devices AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/devices.sh "$(seeds 200 3)"
 }
 
 part_store() {
-    local histories=(AETHER_HISTORIES="$(setting AETHER_HISTORIES 300 2)")
-    if command -v faketime >/dev/null; then histories+=(AETHER_CLOCK_JUMPS=1); fi
-    check histories "${histories[@]}" lab --stages store
-    check shards "${histories[@]}" lab --stages shards
-    check outage AETHER_KILLS="$(setting AETHER_KILLS 200 2)" lab --stages outage
-    check drill AETHER_DRILLS="$(setting AETHER_DRILLS 100 1)" ${short:+AETHER_DRILL_SEED=1} \
+    local histories=(AETHER_HISTORIES="$(setting AETHER_HISTORIES 300 2 6)")
+    check histories "${histories[@]}" lab_with_jumps --stages store
+    check shards "${histories[@]}" lab_with_jumps --stages shards
+    check outage AETHER_KILLS="$(setting AETHER_KILLS 200 2 5)" lab --stages outage
+    check drill AETHER_DRILLS="$(setting AETHER_DRILLS 100 1 3)" AETHER_DRILL_SEED="$seed" \
         lab --nodes 2 --stages drill
-    check cluster AETHER_CLUSTER_SEEDS="$(setting AETHER_CLUSTER_SEEDS 0..100 0..1)" \
+    check cluster AETHER_CLUSTER_SEEDS="$(setting AETHER_CLUSTER_SEEDS 0..100 "$(seeds 1 1)")" \
         tests --workspace --test it -- cluster:: --ignored
     check disks apps/kv/tests/disks.sh ${short:+journal}
     full judges apps/kv/tests/judges/run.sh all
@@ -80,7 +106,8 @@ part_store() {
 }
 
 part_queue() {
-    check histories AETHER_HISTORIES="$(setting AETHER_HISTORIES 200 2)" lab --stages queue
+    check histories AETHER_HISTORIES="$(setting AETHER_HISTORIES 200 2 4)" \
+        lab_with_jumps --stages queue
     full judges apps/queue/tests/judges/run.sh all
     check backlog bench backlog
 }
@@ -91,15 +118,15 @@ part_jobs() {
     brief seeds AETHER_SEEDS=300 tests --workspace --lib -- two_of_seven
     brief liars AETHER_JOBS=12 tests --workspace --test it -- two_of_seven
     full peers testnet/peers/build.sh peer-duckdb peer-pyspark peer-bytewax
-    check batches bench jobs --runs 1
+    check batches bench jobs --runs 1 --floors
     check pipelines AETHER_BYTEWAX="${AETHER_BYTEWAX:-testnet/peers/target/bytewax/bin/python}" \
-        bench pipelines
+        bench pipelines --floors
 }
 
 part_evm() {
     full judges apps/evm/tests/judges/run.sh all
     full balanced apps/evm/tests/judges/run.sh --balanced
-    check blocks AETHER_SEEDS="$(size 1000 30)" ${short:+PROPTEST_RNG_SEED=1} \
+    check blocks AETHER_SEEDS="$(size 1000 30)" PROPTEST_RNG_SEED="$seed" \
         tests --workspace --test it -- no_proposal
     check genesis AETHER_ACCOUNTS="$(size 100000 2000)" \
         tests --profile "$(size soak test)" -p aether-evm --test it -- genesis::
@@ -111,7 +138,7 @@ part_evm() {
 
 part_web() {
     full editors AETHER_SEEDS=1..200 apps/web/tests/run.sh tests/documents-histories.test.mjs
-    check histories AETHER_HISTORIES="$(size 10000 400)" \
+    check histories AETHER_HISTORIES="$(size 10000 400)" AETHER_SEED="$(size 0 0 "$seed")" \
         tests -p aether-cdn --all-features --test it -- histories::
     check applications apps/cdn/tests/applications/run.sh "$(size all flask)"
     check rolling apps/node/tests/rolling.sh
@@ -134,7 +161,7 @@ part_manual() { check pages apps/node/tests/manual/run.sh; }
 
 part_networks() {
     full hosts AETHER_NETWORKS=1 soak -p aether-lab --test it -- networks:: --test-threads=1 --nocapture
-    brief hosts tests --workspace --test it -- networks::changes --ignored --nocapture
+    brief hosts FULL_SIZE=0 tests --workspace --test it -- networks::changes --ignored --nocapture
 }
 
 part_systems() {
@@ -149,25 +176,26 @@ part_compat() {
     check git testnet/compat/git.sh ${short:+--quick}
     check readme testnet/compat/readme.sh ${short:+--quick}
     full first testnet/compat/mixed.sh 7561603
+    full 585bb69 testnet/compat/mixed.sh 585bb69
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
 }
 
-part_api() { check released testnet/compat/api.sh; }
+part_api() {
+    long listing testnet/compat/api.sh --quick
+    check released testnet/compat/api.sh
+    full 585bb69 testnet/compat/api.sh 585bb69
+}
 
 part_soak() { check writes bench soak --minutes "${given[AETHER_SOAK_MINUTES]:-30}"; }
 
-# The lab draws the first seed, so a full run tries new ones.
 part_chaos() {
-    local seeds
-    seeds=AETHER_CHAOS_SEEDS=$(setting AETHER_CHAOS_SEEDS 500 6)
-    full new "$seeds" AETHER_OLD="${given[AETHER_OLD]}" AETHER_PROFILE="$(profile)" \
-        testnet/compat/chaos.sh
-    brief first "$seeds" AETHER_CHAOS_SEED=0 lab --nodes 2 --stages chaos
-    check edges chaos --edges "$(size 0..200 0..3)"
-    check private chaos --spaces --private "$(size 0..200 0..2)"
+    local search=(AETHER_CHAOS_SEEDS="$(setting AETHER_CHAOS_SEEDS 500 6 12)"
+        AETHER_OLD="${given[AETHER_OLD]}" AETHER_PROFILE="$(profile)" testnet/compat/chaos.sh)
+    long new AETHER_CHAOS_SEED="$seed" "${search[@]}"
+    brief first AETHER_CHAOS_SEED=0 "${search[@]}"
+    check edges chaos --edges "$(seeds 200 3)"
+    check private chaos --spaces --private "$(seeds 200 2)"
 }
-
-chaos() { "$(testnet/built.sh -p aether-node -p aether-chaos)/aether-chaos" "$@"; }
 
 part_upgrade() { check rolling AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/upgrade.sh; }
 
@@ -179,23 +207,23 @@ part_packages() {
 part_judges() { check all .ci/run judges; }
 
 part_fuzz() {
-    check decoders ${short:+AETHER_FUZZ_SEED=1} \
-        testnet/fuzz.sh ${short:+--quick} "$(setting AETHER_FUZZ_SECONDS 600 2)"
+    local fuzz=(testnet/fuzz.sh ${short:+--quick})
+    [[ $scale != round ]] || fuzz=(fuzz_in_turn 10)
+    check decoders AETHER_FUZZ_SEED="$seed" "${fuzz[@]}" "$(setting AETHER_FUZZ_SECONDS 600 2 30)"
 }
 
 part_mutants() {
-    local list package
-    for list in */mutants.txt apps/*/mutants.txt; do
-        package=$(awk -F'"' '/^name = / { print $2; exit }' "${list%/*}/Cargo.toml")
-        full "$package" testnet/mutants.sh "$package"
+    local package
+    for package in $(testnet/mutants.sh --list all | cut -d' ' -f1 | uniq); do
+        [[ $scale != short || $package == aether-mesh ]] || continue
+        check "$package" testnet/mutants.sh ${short:+--draw 3 --seed "$seed"} "$package"
     done
-    brief aether-mesh testnet/mutants.sh aether-mesh
 }
 
 part_bench() {
     full peers testnet/peers/build.sh
-    check rates bench all --json "$logs/bench.json"
-    check dashboard bench dashboard
-    check distance bench distance
+    check rates bench all --floors --json "$logs/bench.json"
+    check dashboard bench dashboard --floors
+    check distance bench distance --floors
     check program bench_packaged
 }
