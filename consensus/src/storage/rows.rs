@@ -137,6 +137,9 @@ mod tests {
     type RowList = Vec<(Vec<u8>, Vec<u8>)>;
 
     proptest! {
+        // Each case opens a store.
+        #![proptest_config(ProptestConfig::with_cases(aether_checks::size(32, 256)))]
+
         #[test]
         fn a_row_is_as_the_last_block_left_it(
             blocks in vec((vec((0..6_u8, any::<Option<u8>>()), 0..6), vec(0..6_u8, 0..4)), 1..12),

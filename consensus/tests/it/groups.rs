@@ -222,9 +222,10 @@ async fn commands_become_final_in_the_order_in_which_they_are_handed_over() {
         members.push(mesh.open(index, &genesis).await);
     }
     soon("a first command", members[0].submit(&1)).await.unwrap();
+    let each: u64 = aether_checks::size(500, 5_000);
     let count = async |member: &Group<Counter>| {
         let mut sent = Vec::new();
-        for _ in 0..5_000 {
+        for _ in 0..each {
             sent.push(member.send(&1).await.unwrap());
         }
         let mut last = 0;
@@ -237,7 +238,7 @@ async fn commands_become_final_in_the_order_in_which_they_are_handed_over() {
     };
     let both = async { tokio::join!(count(&members[1]), count(&members[2])) };
     let (one, other) = soon("all commands", both).await;
-    assert_eq!(one.max(other), 10_001);
+    assert_eq!(one.max(other), 2 * each + 1);
 }
 
 /// The newest block is in the future when all clocks are set back, whether by hours or by decades.

@@ -105,7 +105,8 @@ async fn a_member_that_comes_late_begins_with_a_snapshot_and_goes_on() {
 async fn checkpoints_follow_on_each_other_over_restarts() {
     let mut mesh = Mesh::new("checkpoints", 2).await;
     let genesis = mesh.genesis(1);
-    let mut names = 0..;
+    // With few rows the snapshot is small, so the next checkpoint is due sooner.
+    let mut names = (0..aether_checks::size(4_u64, 50)).cycle();
     let mut checkpoints = Vec::new();
     while checkpoints.len() < 2 {
         let group = open(&mesh, 0, &genesis).await;

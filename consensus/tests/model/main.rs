@@ -171,7 +171,7 @@ fn what_is_heard_in_silence_can_wait() {
 fn walks_through_four_views() {
     let began = now();
     let params = Params { views: 4, restarts: 2, delivery: Delivery::Votes };
-    let time = Duration::from_secs(number("AETHER_SECONDS", 5));
+    let time = Duration::from_secs(number("AETHER_SECONDS", aether_checks::size(1, 5)));
     let checker = checker(Space::new(params, &[0, 1, 2, 3])).timeout(time);
     let checker = checker.spawn_simulation(number("AETHER_SEED", 0), Walker).join();
     let (states, depth) = (checker.state_count(), checker.max_depth());

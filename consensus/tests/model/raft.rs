@@ -25,6 +25,8 @@
 //!
 //! # State space size
 //!
+//! These are the budgets with `FULL_SIZE=1`. By default, five have an election or a deviation less.
+//!
 //! | voters | elections | heartbeats | proposals | reads | removals | deviations | states |
 //! |---|---|---|---|---|---|---|---|
 //! | 3 | 2 | 0 | 0 | 0 | 1 | 1 | 19,163 |
@@ -43,6 +45,7 @@ mod world;
 
 use std::sync::Arc;
 
+use aether_checks::size;
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 use self::world::{Budget, Stimulus, World};
@@ -172,24 +175,25 @@ const NOTHING: Budget = Budget {
 #[test]
 fn a_voter_is_removed() {
     exhaust(3, Budget { elections: 2, removals: 1, deviations: 1, ..NOTHING });
-    exhaust(3, Budget { elections: 1, removals: 1, deviations: 2, ..NOTHING });
+    exhaust(3, Budget { elections: 1, removals: 1, deviations: size(1, 2), ..NOTHING });
 }
 
 #[test]
 fn a_learner_is_promoted() {
-    exhaust(2, Budget { elections: 2, heartbeats: 1, proposals: 1, deviations: 1, ..NOTHING });
+    let elections = size(1, 2);
+    exhaust(2, Budget { elections, heartbeats: 1, proposals: 1, deviations: 1, ..NOTHING });
 }
 
 #[test]
 fn clients_write_and_read() {
     exhaust(3, Budget { elections: 1, proposals: 1, reads: 1, deviations: 1, ..NOTHING });
-    exhaust(3, Budget { elections: 3, proposals: 1, reads: 1, removals: 1, ..NOTHING });
+    exhaust(3, Budget { elections: size(2, 3), proposals: 1, reads: 1, removals: 1, ..NOTHING });
 }
 
 #[test]
 fn a_follower_commits_its_own_proposal() {
     let forwarded = Budget { elections: 1, forwarded: 1, deviations: 1, ..NOTHING };
     exhaust(3, Budget { reads: 1, ..forwarded });
-    exhaust(3, Budget { removals: 1, ..forwarded });
-    exhaust(2, Budget { heartbeats: 1, ..forwarded });
+    exhaust(3, Budget { removals: 1, deviations: size(0, 1), ..forwarded });
+    exhaust(2, Budget { heartbeats: 1, deviations: size(0, 1), ..forwarded });
 }
