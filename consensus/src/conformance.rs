@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     execution::{
+        erased::Machine,
         executor::Execution,
         machine::StateMachine,
         parts::proto::{Part, split},
@@ -62,14 +63,20 @@ pub fn check<S: StateMachine>(
     make: impl Fn() -> S,
     blocks: impl IntoIterator<Item = Vec<S::Command>>,
 ) -> Result<(), Violation> {
+    let group = genesis().id().expect("the test genesis is valid");
+    check_chain(&|| Box::new(make()), &chain_of(&group, blocks)?)
+}
+
+fn check_chain(
+    make: &dyn Fn() -> Box<dyn Machine>,
+    blocks: &[Arc<Block>],
+) -> Result<(), Violation> {
     let genesis = genesis();
-    let group = genesis.id().expect("the test genesis is valid");
-    let blocks = chain_of(&group, blocks)?;
     let blobs = BlobStore::temporary(blobs::Options::default())
         .expect("failed to create a temporary store");
     let mut through = Instance::new(make(), &genesis);
     let mut again = Instance::new(make(), &genesis);
-    let mut late: Option<Instance<S>> = None;
+    let mut late: Option<Instance> = None;
     let middle = blocks.len().div_ceil(2);
     for (at, block) in blocks.iter().enumerate() {
         through.apply(block);
@@ -216,16 +223,16 @@ fn encode(command: &impl serde::Serialize) -> Option<Vec<u8>> {
 }
 
 /// A state machine with its own store.
-struct Instance<S: StateMachine> {
+struct Instance {
     group: GroupId,
     store: Store,
     chain: Chain,
-    execution: Execution<S>,
-    pool: Pool<S>,
+    execution: Execution,
+    pool: Pool,
 }
 
-impl<S: StateMachine> Instance<S> {
-    fn new(machine: S, genesis: &Genesis) -> Self {
+impl Instance {
+    fn new(machine: Box<dyn Machine>, genesis: &Genesis) -> Self {
         let store =
             Store::temporary(Options::default()).expect("failed to create a temporary store");
         let group = genesis.id().expect("the test genesis is valid");
@@ -237,7 +244,7 @@ impl<S: StateMachine> Instance<S> {
 
     /// Creates an instance from a snapshot.
     fn from_snapshot(
-        machine: S,
+        machine: Box<dyn Machine>,
         genesis: &Genesis,
         meta: &SnapshotMeta,
         blobs: &BlobStore,
@@ -255,7 +262,7 @@ impl<S: StateMachine> Instance<S> {
         self.execution.load(&self.chain).expect("failed to reload the state");
     }
 
-    fn restart(&mut self, machine: S, genesis: &Genesis) {
+    fn restart(&mut self, machine: Box<dyn Machine>, genesis: &Genesis) {
         self.chain =
             Chain::open(&self.store, self.group, genesis).expect("failed to reopen the chain");
         let opened = Execution::open(machine, &self.chain, genesis);

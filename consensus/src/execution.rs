@@ -5,6 +5,8 @@ mod batch;
 #[cfg(feature = "net")]
 pub(crate) mod changes;
 #[cfg(feature = "net")]
+pub(crate) mod erased;
+#[cfg(feature = "net")]
 pub(crate) mod executor;
 #[cfg(feature = "net")]
 pub(crate) mod machine;

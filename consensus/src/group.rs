@@ -8,6 +8,7 @@ pub(crate) mod health;
 pub(crate) mod joining;
 mod linking;
 mod links;
+pub(crate) mod member;
 pub(crate) mod metrics;
 pub(crate) mod options;
 mod recovery;

@@ -101,7 +101,7 @@ fn blocks_of_one_command(len: usize) -> Vec<Arc<Block>> {
     chain_of(&genesis().id().unwrap(), one_command(len)).unwrap()
 }
 
-fn count_rows(instance: &Instance<Last>, space: u8) -> usize {
+fn count_rows(instance: &Instance, space: u8) -> usize {
     instance.chain.rows.prefix(&row(&instance.group, ROWS, &[space])).count()
 }
 
@@ -119,7 +119,7 @@ fn a_command_above_the_limit_does_not_pass_unapplied() {
 #[test]
 fn the_parts_of_a_command_above_the_limit_leave_no_trace() {
     for (limit, applied) in [(MAX_COMMAND, 0), (1 << 20, 0), (2 << 20, 1)] {
-        let mut instance = Instance::new(Last(limit), &genesis());
+        let mut instance = Instance::new(Box::new(Last(limit)), &genesis());
         for block in blocks_of_one_command(1 << 20) {
             assert_eq!(count_rows(&instance, PARTS) > 0, applied > 0 && block.header().height > 1);
             instance.apply_unchecked(&block);
@@ -131,7 +131,7 @@ fn the_parts_of_a_command_above_the_limit_leave_no_trace() {
 #[test]
 fn a_block_drops_expired_parts() {
     let (mut instance, blocks) =
-        (Instance::new(Last(usize::MAX), &genesis()), blocks_of_one_command(1 << 20));
+        (Instance::new(Box::new(Last(usize::MAX)), &genesis()), blocks_of_one_command(1 << 20));
     instance.apply(&blocks[0]);
     let header = Header { time: 2 * LASTING, ..*blocks[1].header() };
     instance.apply(&Arc::new(Block::new(&instance.group, header, Payload::default())));
@@ -141,8 +141,8 @@ fn a_block_drops_expired_parts() {
 #[test]
 fn a_snapshot_has_the_parts_of_its_height_however_late_it_is_built() {
     let blobs = BlobStore::temporary(blobs::Options::default()).unwrap();
-    let mut instance = Instance::new(Last(usize::MAX), &genesis());
-    let build = |it: &Instance<Last>| {
+    let mut instance = Instance::new(Box::new(Last(usize::MAX)), &genesis());
+    let build = |it: &Instance| {
         snapshots::build(&it.group, &it.store, &blobs, &it.chain.rows, &CancellationToken::new())
     };
     let mut on_time = None;

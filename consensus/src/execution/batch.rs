@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use aether_core::Hash;
 
 use super::{
-    machine::{Applied, Context, State, StateMachine, View},
+    erased::{AnyReply, Machine, SCRATCH_LEN},
+    machine::{Applied, Context, State, View},
     parts::proto::{Assembler, Part},
     replies::Completion,
     subscriber::Subscriber,
@@ -13,7 +14,7 @@ use super::{
 use crate::{error::SubmitError, simplex::proto::item::Commands};
 
 /// An encoded command and its result, or the error for its submitter.
-pub(super) type Outcome<'a, R> = Result<(Cow<'a, [u8]>, Applied<R>), SubmitError>;
+pub(super) type Outcome<'a> = Result<(Cow<'a, [u8]>, Applied<AnyReply>), SubmitError>;
 
 /// A batch of commands in a finalized block.
 pub(super) struct FinalBatch<'a> {
@@ -26,7 +27,7 @@ pub(super) struct FinalBatch<'a> {
 
 /// Decodes a part of a large command, if the state machine accepts a command of that total length.
 pub(super) fn accepted_part<'a>(
-    machine: &impl StateMachine,
+    machine: &dyn Machine,
     bytes: &'a [u8],
     state: &View<'_>,
 ) -> Option<Part<'a>> {
@@ -35,15 +36,14 @@ pub(super) fn accepted_part<'a>(
 
 impl<'a> FinalBatch<'a> {
     /// Applies the commands, in order.
-    pub(super) fn apply<S: StateMachine>(
+    pub(super) fn apply(
         &self,
-        machine: &S,
+        machine: &dyn Machine,
         assembler: &mut Assembler,
         state: &mut State<'_>,
-    ) -> Vec<Outcome<'a, S::Reply>> {
+    ) -> Vec<Outcome<'a>> {
         let Self { context, block, index, expires, commands } = *self;
-        // Shared, since the decoder would otherwise zero a buffer of this size for each command.
-        let mut scratch = [0; 4096];
+        let mut scratch = [0; SCRATCH_LEN];
         let apply = |(place, bytes)| {
             let bytes = match accepted_part(machine, bytes, state.before_block()) {
                 None => Cow::Borrowed(bytes),
@@ -53,13 +53,10 @@ impl<'a> FinalBatch<'a> {
                     assembler.insert(&part, context.height, expires).ok_or(SubmitError::Expired)?,
                 ),
             };
-            let command =
-                ciborium::from_reader_with_buffer(&bytes[..], &mut scratch).map_err(|_| {
-                    SubmitError::Refused {
-                        reason: "the state machine failed to decode the command".to_owned(),
-                    }
-                })?;
-            let reply = machine.apply(context, command, state);
+            let reply = machine.apply(context, &bytes, &mut scratch, state).ok_or_else(|| {
+                let reason = "the state machine failed to decode the command".to_owned();
+                SubmitError::Refused { reason }
+            })?;
             Ok((bytes, Applied { height: context.height, block, index, place, reply }))
         };
         (0..).zip(commands.iter()).map(apply).collect()
@@ -67,10 +64,10 @@ impl<'a> FinalBatch<'a> {
 }
 
 /// Adds the events for a batch's applied commands to `waiting`.
-pub(super) fn notify<S: StateMachine>(
-    subscribers: &mut Vec<Subscriber<S::Reply>>,
-    outcomes: &[Outcome<'_, S::Reply>],
-    waiting: &mut Vec<Completion<S>>,
+pub(super) fn notify(
+    subscribers: &mut Vec<Subscriber>,
+    outcomes: &[Outcome<'_>],
+    waiting: &mut Vec<Completion>,
 ) {
     subscribers.retain(|subscriber| !subscriber.is_closed());
     for subscriber in subscribers {

@@ -6,6 +6,7 @@ mod proposals;
 mod rules;
 
 use std::{
+    any::Any,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
@@ -19,7 +20,8 @@ pub(crate) use self::apply::ApplyError;
 use super::{
     batch::accepted_part,
     changes::ChangeLog,
-    machine::{StateMachine, View},
+    erased::Machine,
+    machine::View,
     offence::Offence,
     parts::proto::{Assembler, MAX_LARGE_COMMAND},
     proto::{Sessions, Skipped},
@@ -58,11 +60,11 @@ pub(crate) struct VerifyRequest {
     pub(crate) ancestors: Vec<Arc<Block>>,
 }
 
-pub(crate) struct Execution<S: StateMachine> {
+pub(crate) struct Execution {
     group: GroupId,
     elections: Elections,
-    machine: S,
-    pub(crate) subscribers: Vec<Subscriber<S::Reply>>,
+    machine: Box<dyn Machine>,
+    pub(crate) subscribers: Vec<Subscriber>,
     pub(crate) changes: ChangeLog,
     rows: Rows,
     local: Rows,
@@ -100,8 +102,12 @@ pub(crate) struct Execution<S: StateMachine> {
     agreed: u64,
 }
 
-impl<S: StateMachine> Execution<S> {
-    pub(crate) fn open(machine: S, chain: &Chain, genesis: &Genesis) -> Result<Self, OpenError> {
+impl Execution {
+    pub(crate) fn open(
+        machine: Box<dyn Machine>,
+        chain: &Chain,
+        genesis: &Genesis,
+    ) -> Result<Self, OpenError> {
         let group = genesis.id()?;
         let mut execution = Self {
             group,
@@ -268,18 +274,18 @@ impl<S: StateMachine> Execution<S> {
 
     /// Checks that the state machine accepts a command for submission.
     pub(crate) fn check(&self, bytes: &[u8]) -> Result<(), SubmitError> {
-        let command = ciborium::from_reader(bytes).map_err(|_| SubmitError::Encode {
+        let view = View::new(&self.rows, self.height);
+        let checked = self.machine.check(bytes, &view).ok_or_else(|| SubmitError::Encode {
             reason: "the encoded command does not decode".to_owned(),
         })?;
-        let view = View::new(&self.rows, self.height);
-        self.machine.check(&command, &view).map_err(|reason| SubmitError::Refused { reason })
+        checked.map_err(|reason| SubmitError::Refused { reason })
     }
 
     /// Returns the first command's fault, if none in a peer's batch is worth proposing.
     pub(crate) fn refusal_of(&self, commands: Commands<'_>) -> Option<String> {
         let mut first = None;
         for bytes in commands.iter() {
-            if accepted_part(&self.machine, bytes, &View::new(&self.rows, self.height)).is_some() {
+            if accepted_part(&*self.machine, bytes, &View::new(&self.rows, self.height)).is_some() {
                 return None;
             }
             first = first.or(Some(self.check(bytes).err()?));
@@ -304,9 +310,10 @@ impl<S: StateMachine> Execution<S> {
     }
 
     /// Runs a query on the current state.
-    pub(crate) fn query(&self, query: QueryFn<S>) {
+    pub(crate) fn query(&self, query: QueryFn) {
         let view = View::new(&self.rows, self.height);
-        query(Ok((&self.machine, &view)));
+        let machine: &dyn Any = &*self.machine;
+        query(Ok((machine, &view)));
     }
 
     /// Returns the current state, for another thread.
@@ -356,7 +363,7 @@ impl<S: StateMachine> Execution<S> {
     }
 
     /// Sends the replies of completed commands, and runs unblocked queries.
-    pub(crate) fn complete(&self, waiting: Vec<Completion<S>>) {
+    pub(crate) fn complete(&self, waiting: Vec<Completion>) {
         for one in waiting {
             match one {
                 // The submitter may have dropped the receiver.

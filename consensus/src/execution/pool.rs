@@ -24,7 +24,6 @@ use self::{
 };
 use super::{
     executor::Execution,
-    machine::StateMachine,
     proto::{LASTING, Skipped},
     replies::{Completion, QueryFn, Reply},
 };
@@ -102,7 +101,7 @@ struct Entry {
     order: u64,
 }
 
-pub(crate) struct Pool<S: StateMachine> {
+pub(crate) struct Pool {
     session: Session,
     next: u64,
     quota: Quota,
@@ -111,12 +110,12 @@ pub(crate) struct Pool<S: StateMachine> {
     order: BTreeMap<u64, CommandBatchId>,
     short_ids: BTreeMap<ShortId, CommandBatchId>,
     count: u64,
-    outbox: Outbox<(Reply<S>, Instant)>,
+    outbox: Outbox<(Reply, Instant)>,
     /// Local items that have not been sent to any peer.
     unsent: VecDeque<CommandBatchId>,
     /// The reply channel and submission time of each command in a batch, in order.
-    replies: BTreeMap<CommandBatchId, Vec<(Reply<S>, Instant)>>,
-    queries: BTreeMap<CommandBatchId, Vec<QueryFn<S>>>,
+    replies: BTreeMap<CommandBatchId, Vec<(Reply, Instant)>>,
+    queries: BTreeMap<CommandBatchId, Vec<QueryFn>>,
     refused: BTreeMap<CommandBatchId, Refused>,
     /// The barrier shared by concurrent queries.
     barrier: Option<CommandBatchId>,
@@ -124,7 +123,7 @@ pub(crate) struct Pool<S: StateMachine> {
     finality: Histogram,
 }
 
-impl<S: StateMachine> Pool<S> {
+impl Pool {
     pub(crate) const fn new(session: Session, max_bytes: usize, finality: Histogram) -> Self {
         Self {
             session,
@@ -186,7 +185,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Adds a local command.
-    pub(crate) fn submit(&mut self, bytes: &[u8], reply: Reply<S>, expires: u64, order: Order) {
+    pub(crate) fn submit(&mut self, bytes: &[u8], reply: Reply, expires: u64, order: Order) {
         self.outbox.push(bytes, (reply, now()), expires, order);
     }
 
@@ -206,7 +205,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Turns a batch of the outbox into a block item.
-    fn seal(&mut self, OpenBatch { commands, replies, expires }: OpenBatch<(Reply<S>, Instant)>) {
+    fn seal(&mut self, OpenBatch { commands, replies, expires }: OpenBatch<(Reply, Instant)>) {
         let id = self.next_id();
         let commands = Commands::read(&commands).expect("the batch was encoded locally");
         self.insert(Source::Local, id, expires, &Item::Lot { id, expires, commands }.encode());
@@ -222,7 +221,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Adds a local query, to run once a barrier sent after this call is final.
-    pub(crate) fn barrier(&mut self, expires: u64, query: QueryFn<S>) {
+    pub(crate) fn barrier(&mut self, expires: u64, query: QueryFn) {
         let id = match self.barrier {
             Some(id) => id,
             None => {
@@ -253,7 +252,7 @@ impl<S: StateMachine> Pool<S> {
         &mut self,
         (from, validators): (Peer, usize),
         bytes: &[u8],
-        execution: &Execution<S>,
+        execution: &Execution,
         time: u64,
     ) -> Result<Vec<Refusal>, WireError> {
         let mut refusals = Vec::new();
@@ -332,7 +331,7 @@ impl<S: StateMachine> Pool<S> {
     pub(crate) fn finish_batch(
         &mut self,
         id: &CommandBatchId,
-    ) -> impl Iterator<Item = Reply<S>> + use<S> {
+    ) -> impl Iterator<Item = Reply> + use<> {
         let now = now();
         if let Some(entry) = self.entries.get(id).filter(|entry| entry.source == Source::Local) {
             self.outbox.on_finalized(now, entry.bytes.len());
@@ -346,7 +345,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Removes a finalized barrier, and returns the queries waiting for it.
-    pub(crate) fn finish_barrier(&mut self, id: &CommandBatchId) -> Option<Completion<S>> {
+    pub(crate) fn finish_barrier(&mut self, id: &CommandBatchId) -> Option<Completion> {
         self.remove(id);
         if self.barrier == Some(*id) {
             self.barrier = None;
@@ -356,11 +355,7 @@ impl<S: StateMachine> Pool<S> {
 
     /// Removes the items whose effects are included in a newly installed snapshot. Returns the
     /// queries that waited for them.
-    pub(crate) fn on_snapshot(
-        &mut self,
-        execution: &Execution<S>,
-        time: u64,
-    ) -> Vec<Completion<S>> {
+    pub(crate) fn on_snapshot(&mut self, execution: &Execution, time: u64) -> Vec<Completion> {
         let is_applied = |(id, entry): (&CommandBatchId, &Entry)| {
             (execution.check_id(id, entry.expires, time) == Err(Skipped::Again)).then_some(*id)
         };

@@ -1,28 +1,30 @@
 //! The results of execution, to be delivered to local callers.
 
+use std::any::Any;
+
 use tokio::sync::oneshot;
 
 use super::{
-    machine::{Applied, StateMachine, View},
+    erased::AnyReply,
+    machine::{Applied, View},
     subscriber::Delivery,
 };
 use crate::error::SubmitError;
 
-/// A query callback, run once the state may be read.
-pub(crate) type QueryFn<S> = Box<dyn FnOnce(Result<(&S, &View<'_>), SubmitError>) + Send>;
+/// A query callback, run once the state may be read. It gets the state machine too.
+pub(crate) type QueryFn = Box<dyn FnOnce(Result<(&dyn Any, &View<'_>), SubmitError>) + Send>;
 
 /// The reply channel of a command.
-pub(crate) type Reply<S> =
-    oneshot::Sender<Result<Applied<<S as StateMachine>::Reply>, SubmitError>>;
+pub(crate) type Reply = oneshot::Sender<Result<Applied<AnyReply>, SubmitError>>;
 
 /// The receiving end of a [`Reply`].
-pub(crate) type Answer<R> = oneshot::Receiver<Result<Applied<R>, SubmitError>>;
+pub(crate) type Answer = oneshot::Receiver<Result<Applied<AnyReply>, SubmitError>>;
 
 /// A completed local request: a command with its result, the queries that waited for a barrier, a
 /// subscriber's event, or the height up to which row changes may be published.
-pub(crate) enum Completion<S: StateMachine> {
-    Command(Reply<S>, Result<Applied<S::Reply>, SubmitError>),
-    Queries(Vec<QueryFn<S>>),
-    Event(Delivery<S::Reply>),
+pub(crate) enum Completion {
+    Command(Reply, Result<Applied<AnyReply>, SubmitError>),
+    Queries(Vec<QueryFn>),
+    Event(Delivery),
     Changes(u64),
 }

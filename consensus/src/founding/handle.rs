@@ -6,6 +6,7 @@ use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
 use aether_mesh::{Closed, Node, Running};
 use aether_store::Store;
+use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
 
@@ -57,7 +58,7 @@ impl Memberships {
                     let table = Arc::new(Table::open(node)?);
                     *slot = Arc::downgrade(&table);
                     // The node's shutdown waits for this task.
-                    node.runtime().spawn(table.clone().run());
+                    node.runtime().spawn_task(table.clone().run());
                     table
                 }
             };

@@ -28,9 +28,9 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped, or its state differs from that of the validators.
     pub async fn barrier(&self) -> Result<Barrier, SubmitError> {
-        match self.lone_height.get() {
+        match self.member.lone_height.get() {
             Some(height) => Ok(Barrier { height, freshness: Freshness::Current }),
-            None => self.request(Request::Barrier).await?,
+            None => self.member.request(Request::Barrier).await?,
         }
     }
 }

@@ -65,11 +65,12 @@ impl<S: StateMachine> Group<S> {
     /// The group would halt, or the member stopped.
     pub async fn check_change(&self, node: &Node, motion: &Motion) -> Result<(), SubmitError> {
         let status = self.status().await?;
-        let is_new = |key: &_| status.validators.index(key).is_none() && *key != self.key.public();
+        let is_new =
+            |key: &_| status.validators.index(key).is_none() && *key != self.member.key.public();
         let newcomer = motion.comes.map(|it| it.key).filter(is_new);
         let checked = status.check_quorum(motion, newcomer);
         let (Err(_), Some(newcomer)) = (&checked, newcomer) else { return checked };
-        let name = links::stream_name(&self.link_id);
+        let name = links::stream_name(&self.member.link_id);
         let probe = node.open_stream(peer_id(&newcomer), &name);
         match tokio::time::timeout(PROBE_TIMEOUT, probe).await {
             Ok(Ok(_)) => status.check_motion(motion),
@@ -98,7 +99,7 @@ impl<S: Elective> Group<S> {
     pub async fn vote(&self, motion: Motion) -> Result<S::Reply, SubmitError> {
         let status = self.status().await?;
         status.check_motion(&motion)?;
-        let earlier = self.election().await?.motion_of(&self.key.public());
+        let earlier = self.election().await?.motion_of(&self.member.key.public());
         if let Some(earlier) = earlier.filter(|earlier| *earlier != motion) {
             tracing::warn!(group = %self.id(), ?earlier,
                 "replacing this node's earlier vote: cast it again after this election");
@@ -113,7 +114,7 @@ impl<S: Elective> Group<S> {
     /// Submitting fails.
     pub async fn consent(&self) -> Result<Option<S::Reply>, SubmitError> {
         let status = self.status().await?;
-        match self.election().await?.asks(&self.key.public(), &status.validators) {
+        match self.election().await?.asks(&self.member.key.public(), &status.validators) {
             Some(motion) => self.cast(status.epoch, motion).await.map(Some),
             None => Ok(None),
         }
@@ -132,8 +133,8 @@ impl<S: Elective> Group<S> {
     }
 
     async fn cast(&self, epoch: u64, motion: Motion) -> Result<S::Reply, SubmitError> {
-        let number = self.election().await?.number(&self.key.public());
-        let ballot = Ballot::new(&self.id(), (epoch, number), motion, &self.key);
+        let number = self.election().await?.number(&self.member.key.public());
+        let ballot = Ballot::new(&self.id(), (epoch, number), motion, &self.member.key);
         Ok(self.submit(&S::ballot_command(ballot.encode())).await?.reply)
     }
 }

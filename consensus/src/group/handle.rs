@@ -1,48 +1,40 @@
 //! The public handle to a group.
 
 use std::{
+    any::Any,
+    marker::PhantomData,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicU8, Ordering::Relaxed},
-    },
+    sync::Arc,
 };
 
-use aether_core::{PublicKey, SecretKey};
+use aether_core::PublicKey;
 use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
 use aether_mesh::{
-    Node, Running,
+    Node,
     traces::{Span, SpanKind},
 };
-use futures::FutureExt as _;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::oneshot;
 
 use super::{
     exit::Exit,
     health::Health,
+    member::Member,
     options::Options,
-    recovery::Surveyor,
     status::{Progress, Status},
-    task::{self, barriers::LoneHeight, requests::Request},
+    task::requests::Request,
 };
 use crate::{
     comparison::proto::Report,
     error::{OpenError, SubmitError, panic_message},
     execution::{
-        changes::ChangeReader,
+        erased::{AnyReply, downcast},
         machine::{Applied, StateMachine, View},
         offence::Offence,
         pool::Order,
         reader::Reader,
         replies::Answer,
     },
-    permits,
-    recovery::{anchor::Anchor, proto::lookout::Split, survey},
-    simplex::proto::item::MAX_COMMAND,
 };
-
-/// The capacity of the driver's request channel.
-const MAX_REQUESTS: usize = 4096;
 
 /// A handle to a member of a group. The group's validators agree on an order of commands, and each
 /// member applies them to its own [`StateMachine`].
@@ -66,42 +58,14 @@ const MAX_REQUESTS: usize = 4096;
 /// snapshot and the blocks since.
 #[derive(Debug)]
 pub struct Group<S: StateMachine> {
-    /// Declared first so that it is dropped first: if dropping it stops the node, the group stops
-    /// as part of the node's shutdown.
-    node: Running,
-    id: GroupId,
-    genesis: Arc<Genesis>,
-    /// The node's key, which signs ballots.
-    pub(super) key: Arc<SecretKey>,
-    pub(super) requests: mpsc::Sender<Request<S>>,
-    pub(super) changes: ChangeReader,
-    pub(super) lone_height: LoneHeight,
-    pub(super) split: watch::Receiver<Split>,
-    /// The id that members link by: see [`Anchor::link_id`].
-    pub(crate) link_id: GroupId,
-    /// The node, until the member stops. A handle must not hold on to its store.
-    pub(crate) beside: Weak<Node>,
-    pub(super) exit: Arc<Exit>,
-    /// The number of commands sent, modulo 256.
-    sent: Arc<AtomicU8>,
+    pub(crate) member: Member,
+    /// The driver owns the state machine, so the handle is `Sync` even if that isn't.
+    machine: PhantomData<fn(S) -> S>,
 }
 
 impl<S: StateMachine> Clone for Group<S> {
     fn clone(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-            id: self.id,
-            genesis: self.genesis.clone(),
-            key: self.key.clone(),
-            requests: self.requests.clone(),
-            changes: self.changes.clone(),
-            lone_height: self.lone_height.clone(),
-            split: self.split.clone(),
-            link_id: self.link_id,
-            beside: self.beside.clone(),
-            exit: self.exit.clone(),
-            sent: self.sent.clone(),
-        }
+        Self { member: self.member.clone(), machine: PhantomData }
     }
 }
 
@@ -110,7 +74,9 @@ impl<S: StateMachine> Clone for Group<S> {
 pub struct Sent<R> {
     exit: Arc<Exit>,
     /// The reply channel of the command, or one for each part of a large command.
-    answers: Vec<Answer<R>>,
+    answers: Vec<Answer>,
+    /// Captured on sending, since only there is `R` known to be `'static`.
+    downcast: fn(Applied<AnyReply>) -> Applied<R>,
 }
 
 impl<R> Sent<R> {
@@ -121,7 +87,8 @@ impl<R> Sent<R> {
     pub async fn wait(self) -> Result<Applied<R>, SubmitError> {
         let mut unknown = SubmitError::Expired;
         for answer in self.answers {
-            match self.exit.explain(answer.await).await? {
+            let answer = answer.await.map(|result| result.map(self.downcast));
+            match self.exit.explain(answer).await? {
                 // A later part may complete the command.
                 Err(SubmitError::Expired) => {}
                 Err(SubmitError::ReplyLost) => unknown = SubmitError::ReplyLost,
@@ -148,47 +115,18 @@ impl<S: StateMachine> Group<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
-        let id = genesis.id()?;
-        if genesis.mesh != node.mesh() {
-            return Err(OpenError::Mesh);
-        }
-        let questions = survey::listen(&node.beside(), &id).await?;
-        let anchor = Anchor::load(node.store(), &id)?;
-        let link_id = anchor.link_id(&id);
-        let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
-        let (exit, changes, lone_height) =
-            task::start(node, genesis.clone(), machine, options, anchor, receiver).await?;
-        let surveyor = Surveyor::new(node, id, &requests);
-        let split = surveyor.split.subscribe();
-        let kept = Arc::new(node.beside());
-        let beside = Arc::downgrade(&kept);
-        surveyor.spawn(questions, Box::pin(exit.clone().ended().map(move |()| drop(kept))));
-        let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
-        let sent = Arc::default();
-        Ok(Self {
-            node: node.running(),
-            id,
-            genesis,
-            key,
-            requests,
-            changes,
-            lone_height,
-            split,
-            link_id,
-            beside,
-            exit,
-            sent,
-        })
+        let member = Member::open(node, genesis, Box::new(machine), options).await?;
+        Ok(Self { member, machine: PhantomData })
     }
 
     /// Returns the group's globally unique id.
     pub const fn id(&self) -> GroupId {
-        self.id
+        self.member.id
     }
 
     /// Returns the group's genesis, which light clients start from.
     pub fn genesis(&self) -> &Genesis {
-        &self.genesis
+        &self.member.genesis
     }
 
     /// Submits a command, and waits until it is finalized and applied on this member.
@@ -201,7 +139,7 @@ impl<S: StateMachine> Group<S> {
     /// The command was not accepted, or its outcome is unknown.
     pub async fn submit(&self, command: &S::Command) -> Result<Applied<S::Reply>, SubmitError> {
         let mut span = Span::child(SpanKind::Client, "group submit");
-        span.set("aether.group", self.id);
+        span.set("aether.group", self.member.id);
         let applied = async { self.enqueue(command, Order::Free).await?.wait().await }.await;
         span.finish(applied)
     }
@@ -215,7 +153,6 @@ impl<S: StateMachine> Group<S> {
         self.enqueue(command, Order::Kept).await
     }
 
-    /// Queues a command. Only a large one can be overtaken.
     async fn enqueue(
         &self,
         command: &S::Command,
@@ -224,19 +161,8 @@ impl<S: StateMachine> Group<S> {
         let mut bytes = Vec::new();
         ciborium::into_writer(command, &mut bytes)
             .map_err(|error| SubmitError::Encode { reason: error.to_string() })?;
-        if bytes.len() > MAX_COMMAND {
-            let answers =
-                self.request(|reply| Request::SubmitLarge { bytes, order, reply }).await??;
-            return Ok(Sent { exit: self.exit.clone(), answers });
-        }
-        let (reply, answer) = oneshot::channel();
-        let permit = self.exit.explain(permits::reserve(&self.requests).await).await?;
-        permit.send(Request::Submit { bytes, reply });
-        // A loop that only sends must still let other tasks run.
-        if self.sent.fetch_add(1, Relaxed) == u8::MAX {
-            tokio::task::yield_now().await;
-        }
-        Ok(Sent { exit: self.exit.clone(), answers: vec![answer] })
+        let answers = self.member.enqueue(bytes, order).await?;
+        Ok(Sent { exit: self.member.exit.clone(), answers, downcast })
     }
 
     /// Queries a state that includes everything finalized before the call.
@@ -285,7 +211,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn reader_from(&self, height: u64) -> Result<Reader, SubmitError> {
-        self.request(|reply| Request::Reader { height, reply }).await?
+        self.member.request(|reply| Request::Reader { height, reply }).await?
     }
 
     async fn run_query<T: Send + 'static>(
@@ -294,8 +220,9 @@ impl<S: StateMachine> Group<S> {
         ask: impl FnOnce(&S, &View<'_>) -> T + Send + 'static,
     ) -> Result<T, SubmitError> {
         let (reply, answer) = oneshot::channel();
-        let run = Box::new(move |asked: Result<(&S, &View<'_>), SubmitError>| {
+        let run = Box::new(move |asked: Result<(&dyn Any, &View<'_>), SubmitError>| {
             let answer = asked.and_then(|(machine, view)| {
+                let machine = machine.downcast_ref().expect("the driver has this state machine");
                 // A query changes nothing, so its panic need not stop the member.
                 let answer =
                     catch_unwind(AssertUnwindSafe(|| ask(machine, view))).map_err(|panic| {
@@ -307,9 +234,8 @@ impl<S: StateMachine> Group<S> {
             // The caller may have dropped the receiver.
             let _ = reply.send(answer);
         });
-        let request = Request::Query { is_local, run };
-        self.exit.explain(self.requests.send(request).await).await?;
-        self.exit.explain(answer.await).await?
+        self.member.send(Request::Query { is_local, run }).await?;
+        self.member.exit.explain(answer.await).await?
     }
 
     /// Returns a proof that an item is final, or `None` if there is no such item. A command's item
@@ -321,7 +247,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The block can't be read, or the member stopped.
     pub async fn prove(&self, height: u64, index: u32) -> Result<Option<Proof>, SubmitError> {
-        self.request(|reply| Request::Prove { height, index, reply }).await?
+        self.member.request(|reply| Request::Prove { height, index, reply }).await?
     }
 
     /// Returns a proof of the value, or absence, of a row that the application declares
@@ -339,7 +265,7 @@ impl<S: StateMachine> Group<S> {
             // No block commits to the initial state until something asks for one.
             self.query(|_, _| ()).await?;
         }
-        self.request(|reply| Request::ProveRow { key: key.to_vec(), reply }).await?
+        self.member.request(|reply| Request::ProveRow { key: key.to_vec(), reply }).await?
     }
 
     /// Returns the handovers that take a [light client](aether_light::LightClient::follow) from the
@@ -348,7 +274,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The handovers can't be read, or the member stopped.
     pub async fn handovers(&self) -> Result<Vec<Handover>, SubmitError> {
-        self.request(Request::Handovers).await?
+        self.member.request(Request::Handovers).await?
     }
 
     /// Returns the group's status.
@@ -356,7 +282,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn status(&self) -> Result<Status, SubmitError> {
-        self.request(Request::Status).await
+        self.member.status().await
     }
 
     /// Returns whether the group makes progress. Involves no other node.
@@ -364,7 +290,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn progress(&self) -> Result<Progress, SubmitError> {
-        self.request(Request::Progress).await
+        self.member.request(Request::Progress).await
     }
 
     /// Returns the group's health as this member, which runs on `node`, sees it. Involves no other
@@ -373,7 +299,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn health(&self, node: &Node) -> Result<Health, SubmitError> {
-        let (status, progress, concerns) = self.request(Request::Health).await?;
+        let (status, progress, concerns) = self.member.request(Request::Health).await?;
         Ok(Health::observe(node, status, progress, concerns).await)
     }
 
@@ -382,7 +308,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn health_by_links(&self) -> Result<Health, SubmitError> {
-        let (status, progress, concerns) = self.request(Request::Health).await?;
+        let (status, progress, concerns) = self.member.request(Request::Health).await?;
         Ok(Health::judge(&status, progress, concerns, None))
     }
 
@@ -392,7 +318,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn reports(&self) -> Result<Vec<(PublicKey, Report)>, SubmitError> {
-        self.request(Request::Reports).await
+        self.member.request(Request::Reports).await
     }
 
     /// Returns the equivocations that this member has evidence of, in final blocks or not.
@@ -400,7 +326,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn offences(&self) -> Result<Vec<Offence>, SubmitError> {
-        self.request(Request::Offences).await
+        self.member.request(Request::Offences).await
     }
 
     /// Lets this validator vote although it has [no memory](Progress::is_unadmitted) and the others
@@ -411,7 +337,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member has halted or stopped, or it knows of blocks that it lacks.
     pub async fn admit(&self) -> Result<bool, SubmitError> {
-        self.request(Request::Admit).await?
+        self.member.request(Request::Admit).await?
     }
 
     /// Returns about the time that a block would get now, in milliseconds since 1970. It comes from
@@ -420,7 +346,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn time(&self) -> Result<u64, SubmitError> {
-        self.request(Request::Time).await
+        self.member.request(Request::Time).await
     }
 
     /// Confirms that the clock is right after a [large jump](crate::Concern::TimeJump), so that
@@ -429,23 +355,13 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn confirm_time(&self) -> Result<bool, SubmitError> {
-        self.request(Request::ConfirmTime).await
-    }
-
-    /// Sends a request to the task, and waits for its reply.
-    pub(super) async fn request<T>(
-        &self,
-        request: impl FnOnce(oneshot::Sender<T>) -> Request<S>,
-    ) -> Result<T, SubmitError> {
-        let (reply, answer) = oneshot::channel();
-        self.exit.explain(self.requests.send(request(reply)).await).await?;
-        self.exit.explain(answer.await).await
+        self.member.request(Request::ConfirmTime).await
     }
 
     /// Shuts down gracefully. On return, pending writes are on disk and the group can be reopened.
     pub async fn shutdown(self) {
         let (reply, answer) = oneshot::channel();
-        if self.requests.send(Request::Shutdown(reply)).await.is_ok() {
+        if self.member.requests.send(Request::Shutdown(reply)).await.is_ok() {
             let _ = answer.await;
         }
     }

@@ -5,6 +5,7 @@ use std::{convert::Infallible, error::Error};
 use aether_core::Hash;
 use aether_light::Genesis;
 use aether_mesh::{Closed, Node};
+use futures::future::BoxFuture;
 
 use super::{handle::Group, options::Options};
 use crate::{
@@ -119,24 +120,8 @@ impl<S: StateMachine> Group<S> {
         machine: M,
         options: Options,
     ) -> Result<PendingGroup<M>, FoundingError> {
-        let memberships = Memberships::open(node).await?;
-        let mut stored = None;
-        for record in memberships.list().into_iter().filter(|it| it.name() == charter.name) {
-            let Some(own) = record.founding.as_ref().filter(|it| it.is_founder()) else { continue };
-            if record.is_aborted() {
-                memberships.leave(&record, true).await?;
-            } else if *own.draft() == charter.draft(node, own.draft().nonce)? {
-                stored = Some(record);
-            } else {
-                return Err(FoundingError::Exists);
-            }
-        }
-        let record = match stored {
-            Some(record) => record,
-            None => memberships.found(&charter).await?,
-        };
-        let ticket = record.ticket(node).await?;
-        Ok(PendingGroup { node: node.clone(), key: record.key(), ticket, machine, options })
+        let (key, ticket) = store_founding(node, charter).await?;
+        Ok(PendingGroup { node: node.clone(), key, ticket, machine, options })
     }
 
     /// Joins the group of a ticket, as a validator if its founding has a free slot and otherwise
@@ -170,10 +155,10 @@ impl<S: StateMachine> Group<S> {
         build: impl FnOnce(&Genesis) -> Result<S, E>,
         options: Options,
     ) -> Result<Self, FoundingError> {
-        let record = Memberships::open(node).await?.join(ticket, true).await?;
-        let group = Self::open_listed(node, record.key(), build, options).await?;
+        let key = store_membership(node, ticket, true).await?;
+        let group = Self::open_listed(node, key, build, options).await?;
         if matches!(ticket.target, TicketTarget::Genesis(_)) {
-            group.start_if_new(node, &ticket.seeds).await;
+            group.member.start_if_new(node, &ticket.seeds).await;
         }
         Ok(group)
     }
@@ -201,8 +186,8 @@ impl<S: StateMachine> Group<S> {
         build: impl FnOnce(&Genesis) -> Result<S, E>,
         options: Options,
     ) -> Result<Self, FoundingError> {
-        let record = Memberships::open(node).await?.join(ticket, false).await?;
-        Self::open_listed(node, record.key(), build, options).await
+        let key = store_membership(node, ticket, false).await?;
+        Self::open_listed(node, key, build, options).await
     }
 
     /// Opens a group that this node founded or joined earlier, by name or id. Waits until the
@@ -239,7 +224,7 @@ impl<S: StateMachine> Group<S> {
         build: impl FnOnce(&Genesis) -> Result<S, E>,
         options: Options,
     ) -> Result<Self, FoundingError> {
-        let genesis = Memberships::open(node).await?.started(key).await?;
+        let genesis = wait_for_genesis(node, key).await?;
         let machine = build(&genesis).map_err(|error| FoundingError::Machine(error.into()))?;
         Ok(Self::open(node, &genesis, machine, options).await?)
     }
@@ -252,4 +237,48 @@ impl<S: StateMachine> Group<S> {
     pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
         Ticket::issue(node, TicketTarget::Genesis(self.genesis().clone())).await
     }
+}
+
+// These futures are boxed, so that they are compiled in this crate.
+
+/// Stores a new founding, or finds the stored one. Returns its key and ticket.
+fn store_founding(
+    node: &Node,
+    charter: Charter,
+) -> BoxFuture<'_, Result<(Hash, Ticket), FoundingError>> {
+    Box::pin(async move {
+        let memberships = Memberships::open(node).await?;
+        let mut stored = None;
+        for record in memberships.list().into_iter().filter(|it| it.name() == charter.name) {
+            let Some(own) = record.founding.as_ref().filter(|it| it.is_founder()) else { continue };
+            if record.is_aborted() {
+                memberships.leave(&record, true).await?;
+            } else if *own.draft() == charter.draft(node, own.draft().nonce)? {
+                stored = Some(record);
+            } else {
+                return Err(FoundingError::Exists);
+            }
+        }
+        let record = match stored {
+            Some(record) => record,
+            None => memberships.found(&charter).await?,
+        };
+        let ticket = record.ticket(node).await?;
+        Ok((record.key(), ticket))
+    })
+}
+
+/// Adds a ticket's group to the node's memberships, and returns its key.
+fn store_membership<'a>(
+    node: &'a Node,
+    ticket: &'a Ticket,
+    wants_vote: bool,
+) -> BoxFuture<'a, Result<Hash, FoundingError>> {
+    Box::pin(
+        async move { Ok(Memberships::open(node).await?.join(ticket, wants_vote).await?.key()) },
+    )
+}
+
+fn wait_for_genesis(node: &Node, key: Hash) -> BoxFuture<'_, Result<Genesis, FoundingError>> {
+    Box::pin(async move { Memberships::open(node).await?.started(key).await })
 }

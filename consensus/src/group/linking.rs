@@ -11,7 +11,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The blocks can't be read, or the member stopped.
     pub async fn headers(&self, after: u64) -> Result<Vec<Header>, SubmitError> {
-        self.request(|reply| Request::Headers { after, reply }).await?
+        self.member.headers(after).await
     }
 
     /// Extends a proof's headers to the end of their epoch, so that it also verifies against a
@@ -41,7 +41,7 @@ impl<S: StateMachine> Group<S> {
             }
             headers.extend(next.into_iter().take_while(|header| header.height <= height));
         }
-        let signed = self.request(|reply| Request::Finality { height, reply }).await??;
+        let signed = self.member.request(|reply| Request::Finality { height, reply }).await??;
         if let Some(signed) = signed.filter(|signed| signed.headers.last() == headers.last()) {
             *finality = Finality { headers, finalization: signed.finalization };
         }

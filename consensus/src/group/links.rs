@@ -34,10 +34,10 @@ use std::{
 use aether_core::PublicKey;
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
+use aether_task::JoinSet;
 use futures::future::{BoxFuture, join_all};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
-    task::JoinSet,
     time::{Instant, timeout},
 };
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
@@ -377,7 +377,7 @@ async fn run_link(stream: Stream, number: u64, sink: EventSink) -> bool {
         while commands.recv_many(&mut waiting, MAX_UNPREPARED).await > 0 {
             let Some(prepare) = prepare.clone() else { return };
             let frames = std::mem::take(&mut waiting);
-            let prepared = tokio::task::spawn_blocking(move || {
+            let prepared = aether_task::spawn_blocking(move || {
                 let bytes = frames.iter().filter_map(|event| match event {
                     Event::Frame { bytes, .. } => Some(&bytes[1..]),
                     _ => None,

@@ -12,10 +12,11 @@ use aether_mesh::{
     Incoming, Node, PeerId,
     identity::{peer_id, public_key},
 };
+use aether_task::Spawn as _;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{handle::Group, status::Status, task::requests::Request};
+use super::{handle::Group, member::Member, status::Status, task::requests::Request};
 use crate::{
     error::SubmitError,
     execution::machine::StateMachine,
@@ -45,7 +46,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The blocks can't be read, or the member stopped.
     pub async fn pinned_ticket(&self, node: &Node) -> Result<PinnedTicket, SubmitError> {
-        self.pin(node, self.request(Request::Checkpoint).await??).await
+        self.pin(node, self.member.request(Request::Checkpoint).await??).await
     }
 
     /// Asks the mesh for its copies of the group, and plans a recovery from this member's. Changes
@@ -58,31 +59,7 @@ impl<S: StateMachine> Group<S> {
         node: &Node,
         validators: &[PublicKey],
     ) -> Result<RecoveryPlan, RecoveryError> {
-        let known = survey::known_peers(node).await;
-        let current = self.status().await?.validators;
-        let current: BTreeSet<_> = current.iter().map(|one| peer_id(&one.key)).collect();
-        let mut peers = &known | &current;
-        peers.extend(validators.iter().map(peer_id));
-        let mut others = survey::ask(node, self.id(), peers.clone()).await;
-        let answered: BTreeSet<_> = others.iter().map(|other| peer_id(&other.key)).collect();
-        if !(&known & &current).is_subset(&answered) {
-            tokio::time::sleep(REOPENING).await;
-            others = survey::ask(node, self.id(), peers).await;
-        }
-        let (own, mut status) = self.request(Request::Survivor).await?;
-        status.unlink_silent(node);
-        let mut earlier = BTreeMap::new();
-        for other in &others {
-            if other.height < own.height
-                && let Ok(later) = self.headers(other.height).await
-            {
-                earlier.extend(later.first().map(|next| (next.height - 1, next.parent)));
-            }
-        }
-        let mut plan =
-            RecoveryPlan::new(own, others, (&status.validators, &status.linked), validators)?;
-        plan.check_history(Anchor::load(node.store(), &self.id())?.height, &earlier);
-        Ok(plan)
+        self.member.plan_recovery(node, validators).await
     }
 
     /// Ends the epoch without a quorum, and starts one with the plan's validators. The group keeps
@@ -110,12 +87,12 @@ impl<S: StateMachine> Group<S> {
     /// Returns a node that claims to have accepted a recovery which this member has not. The
     /// claim has no effect: it is for the operator, who may get a ticket from that node.
     pub fn recovered_by(&self) -> Option<PeerId> {
-        self.split.borrow().recovered.as_ref().map(peer_id)
+        self.member.split.borrow().recovered.as_ref().map(peer_id)
     }
 
     /// Returns a node that claims to be in the group without this member's last recovery.
     pub fn left_behind(&self) -> Option<PeerId> {
-        self.split.borrow().left_behind.as_ref().map(peer_id)
+        self.member.split.borrow().left_behind.as_ref().map(peer_id)
     }
 
     async fn pin(&self, node: &Node, checkpoint: Checkpoint) -> Result<PinnedTicket, SubmitError> {
@@ -124,38 +101,59 @@ impl<S: StateMachine> Group<S> {
     }
 }
 
-/// Asks the driver for its copy and its status.
-type Describe = Box<dyn Fn() -> BoxFuture<'static, Option<(Survivor, Status)>> + Send + Sync>;
+impl Member {
+    /// Boxed, so that it is compiled in this crate.
+    fn plan_recovery<'a>(
+        &'a self,
+        node: &'a Node,
+        validators: &'a [PublicKey],
+    ) -> BoxFuture<'a, Result<RecoveryPlan, RecoveryError>> {
+        Box::pin(async move {
+            let known = survey::known_peers(node).await;
+            let current = self.status().await?.validators;
+            let current: BTreeSet<_> = current.iter().map(|one| peer_id(&one.key)).collect();
+            let mut peers = &known | &current;
+            peers.extend(validators.iter().map(peer_id));
+            let mut others = survey::ask(node, self.id, peers.clone()).await;
+            let answered: BTreeSet<_> = others.iter().map(|other| peer_id(&other.key)).collect();
+            if !(&known & &current).is_subset(&answered) {
+                tokio::time::sleep(REOPENING).await;
+                others = survey::ask(node, self.id, peers).await;
+            }
+            let (own, mut status) = self.request(Request::Survivor).await?;
+            status.unlink_silent(node);
+            let mut earlier = BTreeMap::new();
+            for other in &others {
+                if other.height < own.height
+                    && let Ok(later) = self.headers(other.height).await
+                {
+                    earlier.extend(later.first().map(|next| (next.height - 1, next.parent)));
+                }
+            }
+            let mut plan =
+                RecoveryPlan::new(own, others, (&status.validators, &status.linked), validators)?;
+            plan.check_history(Anchor::load(node.store(), &self.id)?.height, &earlier);
+            Ok(plan)
+        })
+    }
+}
 
 /// The task that answers surveys, and watches for a recovery elsewhere.
 pub(super) struct Surveyor {
     node: Node,
     group: GroupId,
-    describe: Describe,
+    /// Weak, because the driver stops when the last handle is dropped.
+    requests: mpsc::WeakSender<Request>,
     lookout: Mutex<Lookout>,
     pub(super) split: watch::Sender<Split>,
 }
 
 impl Surveyor {
-    pub(super) fn new<S: StateMachine>(
-        node: &Node,
-        group: GroupId,
-        requests: &mpsc::Sender<Request<S>>,
-    ) -> Self {
-        // Weak, because the driver stops when the last handle is dropped.
-        let requests = requests.downgrade();
-        let describe: Describe = Box::new(move || {
-            let requests = requests.upgrade();
-            Box::pin(async move {
-                let (reply, answer) = oneshot::channel();
-                requests?.send(Request::Survivor(reply)).await.ok()?;
-                answer.await.ok()
-            })
-        });
+    pub(super) fn new(node: &Node, group: GroupId, requests: &mpsc::Sender<Request>) -> Self {
         Self {
             node: node.beside(),
             group,
-            describe,
+            requests: requests.downgrade(),
             lookout: Mutex::default(),
             split: watch::Sender::new(Split::default()),
         }
@@ -163,13 +161,20 @@ impl Surveyor {
 
     /// Runs on the node until `ended`. The node's shutdown waits for it.
     pub(super) fn spawn(self, questions: Incoming, ended: BoxFuture<'static, ()>) {
-        self.node.runtime().clone().spawn(async move {
+        self.node.runtime().clone().spawn_task(async move {
             tokio::select! {
                 () = self.answer(questions) => {}
                 () = self.watch() => {}
                 () = ended => {}
             }
         });
+    }
+
+    /// Asks the driver for its copy and its status.
+    async fn describe(&self) -> Option<(Survivor, Status)> {
+        let (reply, answer) = oneshot::channel();
+        self.requests.upgrade()?.send(Request::Survivor(reply)).await.ok()?;
+        answer.await.ok()
     }
 
     async fn answer(&self, mut questions: Incoming) {
@@ -181,7 +186,7 @@ impl Surveyor {
                     if let Some(key) = public_key(&stream.peer()) {
                         self.lookout().on_question(key);
                     }
-                    if let Some((own, _)) = (self.describe)().await {
+                    if let Some((own, _)) = self.describe().await {
                         answers.push(survey::answer(stream, own).boxed());
                     }
                 }
@@ -204,7 +209,7 @@ impl Surveyor {
     }
 
     async fn find_split(&self) -> Option<Split> {
-        let (own, status) = (self.describe)().await?;
+        let (own, status) = self.describe().await?;
         let last = *self.split.borrow();
         let keys = status.validators.iter().map(|validator| validator.key);
         let unlinked: Vec<_> = keys.filter(|key| !status.is_up(key)).collect();

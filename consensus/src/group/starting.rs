@@ -7,40 +7,51 @@ use std::{collections::BTreeSet, time::Duration};
 
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Multiaddr, Node, identity::peer_id};
+use aether_task::Spawn as _;
+use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use super::{handle::Group, task::requests::Request};
-use crate::{execution::machine::StateMachine, recovery::survey};
+use super::{member::Member, task::requests::Request};
+use crate::recovery::survey;
 
 /// The pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(500);
 
-impl<S: StateMachine> Group<S> {
+impl Member {
     /// Admits this validator in the background, if the group turns out to be new. `seeds` are those
-    /// of the ticket that it has joined by.
-    pub(super) async fn start_if_new(&self, node: &Node, seeds: &[Multiaddr]) {
-        let validators = self.genesis().validators.clone();
-        let may_be_new = may_be_handmade(&validators, seeds)
-            && self.status().await.is_ok_and(|status| status.height == 0)
-            && self.progress().await.is_ok_and(|progress| progress.is_unadmitted);
-        if !may_be_new {
-            return;
-        }
-        let group = self.id();
-        // Weak, because the driver stops when the last handle is dropped.
-        let requests = self.requests.downgrade();
-        let ended = self.exit.clone().ended();
-        let node = node.beside();
-        node.runtime().clone().spawn(async move {
-            let is_due = tokio::select! {
-                is_due = is_new(&node, group, &validators) => is_due,
-                () = ended => false,
-            };
-            if is_due && let Some(requests) = requests.upgrade() {
-                // The member refuses if it has learnt of a block meanwhile.
-                let _ = requests.send(Request::Admit(oneshot::channel().0)).await;
+    /// of the ticket that it has joined by. Boxed, so that it is compiled in this crate.
+    pub(super) fn start_if_new<'a>(
+        &'a self,
+        node: &'a Node,
+        seeds: &'a [Multiaddr],
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let validators = self.genesis.validators.clone();
+            let may_be_new = may_be_handmade(&validators, seeds)
+                && self.status().await.is_ok_and(|status| status.height == 0)
+                && self
+                    .request(Request::Progress)
+                    .await
+                    .is_ok_and(|progress| progress.is_unadmitted);
+            if !may_be_new {
+                return;
             }
-        });
+            let group = self.id;
+            // Weak, because the driver stops when the last handle is dropped.
+            let requests = self.requests.downgrade();
+            let ended = self.exit.clone().ended();
+            let node = node.beside();
+            node.runtime().clone().spawn_task(async move {
+                let is_due = tokio::select! {
+                    is_due = is_new(&node, group, &validators) => is_due,
+                    () = ended => false,
+                };
+                if is_due && let Some(requests) = requests.upgrade() {
+                    // The member refuses if it has learnt of a block meanwhile.
+                    let _ = requests.send(Request::Admit(oneshot::channel().0)).await;
+                }
+            });
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use crate::{
     error::SubmitError,
     execution::{
         changes::{ChangesError, RowChanges},
+        erased::downcast,
         machine::{Applied, StateMachine},
         subscriber::{CommandEvent, Lagged, Subscriber},
     },
@@ -44,8 +45,8 @@ impl<S: StateMachine> Group<S> {
     where
         S::Reply: Clone,
     {
-        let (subscriber, events) = Subscriber::new(MAX_UNREAD);
-        let after = self.request(|reply| Request::Commands { subscriber, reply }).await??;
+        let (subscriber, events) = Subscriber::new::<S::Reply>(MAX_UNREAD);
+        let after = self.member.request(|reply| Request::Commands { subscriber, reply }).await??;
         Ok(AppliedCommands { _group: self.clone(), after, events })
     }
 
@@ -64,7 +65,7 @@ impl<S: StateMachine> Group<S> {
         keys: impl RangeBounds<&'a [u8]>,
         after: u64,
     ) -> Result<RowChanges, ChangesError> {
-        self.changes.subscribe(keys, after)
+        self.member.changes.subscribe(keys, after)
     }
 }
 
@@ -84,7 +85,7 @@ impl<S: StateMachine> Blocks<S> {
     pub async fn next(&mut self) -> Option<Arc<Block>> {
         if self.ready.is_empty() {
             if self.pending.is_none() {
-                let permit = self.group.requests.reserve().await.ok()?;
+                let permit = self.group.member.requests.reserve().await.ok()?;
                 let (reply, answer) = oneshot::channel();
                 permit.send(Request::Blocks { after: self.after, reply });
                 self.pending = Some(answer);
@@ -104,7 +105,7 @@ impl<S: StateMachine> Blocks<S> {
 pub struct AppliedCommands<S: StateMachine> {
     _group: Group<S>,
     after: u64,
-    events: mpsc::Receiver<CommandEvent<S::Reply>>,
+    events: mpsc::Receiver<CommandEvent>,
 }
 
 impl<S: StateMachine> AppliedCommands<S> {
@@ -117,7 +118,7 @@ impl<S: StateMachine> AppliedCommands<S> {
     pub async fn next(&mut self) -> Option<Result<(S::Command, Applied<S::Reply>), Lagged>> {
         Some(self.events.recv().await?.and_then(|(bytes, applied, _permit)| {
             // Decoding shouldn't fail, since the state machine has already decoded the same bytes.
-            Ok((ciborium::from_reader(&bytes[..]).map_err(|_| Lagged)?, applied))
+            Ok((ciborium::from_reader(&bytes[..]).map_err(|_| Lagged)?, downcast(applied)))
         }))
     }
 }

@@ -66,7 +66,7 @@ use crate::{
     comparison::proto::{Admission, Comparison, Halt},
     env::{now, random_nonce},
     error::SubmitError,
-    execution::{executor::Execution, machine::StateMachine, pool::Pool},
+    execution::{executor::Execution, pool::Pool},
     recovery::anchor::Anchor,
     simplex::proto::{
         absences::Absences,
@@ -103,11 +103,11 @@ impl Scheme for Signer {
     }
 }
 
-struct Driver<S: StateMachine> {
+struct Driver {
     simplex: Simplex<Signer>,
-    execution: Execution<S>,
+    execution: Execution,
     chain: Chain,
-    pool: Pool<S>,
+    pool: Pool,
     peers: Peers,
     slow_frames: SlowFrames,
     absences: Absences,
@@ -156,10 +156,10 @@ struct Driver<S: StateMachine> {
     next_tick: Instant,
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     async fn run(
         mut self,
-        mut requests: mpsc::Receiver<Request<S>>,
+        mut requests: mpsc::Receiver<Request>,
         mut events: mpsc::Receiver<Event>,
         // Stops the links when the driver exits.
         links: DropGuard,

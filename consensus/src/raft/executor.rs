@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt, mem,
+    mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
@@ -13,7 +13,7 @@ use aether_store::Batch;
 
 use super::{
     error::OpenError,
-    proposals::{AnyReply, CommandBatch, Proposals, Reply},
+    proposals::{CommandBatch, Proposals, Reply},
     proto::{Comparison, Digest, Entry, LogId, Membership, Payload, write_bytes},
     published::{Layer, Layered},
     storage::{APPLICATION, Head, SESSIONS, Slot, Storage, encode, row_key},
@@ -22,7 +22,8 @@ use crate::{
     error::{SubmitError, panic_message},
     execution::{
         changes::ChangeLog,
-        machine::{Applied, Context, State, StateMachine, View},
+        erased::{AnyReply, Machine, SCRATCH_LEN},
+        machine::{Applied, Context, State, View},
         proto::{Sessions, Skipped},
     },
     storage::source::{Changes, Span},
@@ -36,59 +37,10 @@ const MAX_KEY: usize = 60_000;
 /// layer.
 const MAX_LAYERS: usize = 16;
 
-/// A state machine whose types are erased, so that one thread can run groups of all kinds.
-pub(super) trait Machine: Send + Sync {
-    fn change_history(&self) -> usize;
-
-    fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String>;
-
-    fn begin(&self, context: &Context<'_>, state: &mut State<'_>);
-
-    /// Returns `None` if the command can't be decoded.
-    fn apply(&self, context: &Context<'_>, bytes: &[u8], state: &mut State<'_>)
-    -> Option<AnyReply>;
-
-    fn end(&self, context: &Context<'_>, state: &mut State<'_>);
-}
-
-impl<S: StateMachine + Sync> Machine for S {
-    fn change_history(&self) -> usize {
-        StateMachine::change_history(self)
-    }
-
-    fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
-        StateMachine::knows(self, context, state)
-    }
-
-    fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
-        StateMachine::begin(self, context, state);
-    }
-
-    fn apply(
-        &self,
-        context: &Context<'_>,
-        bytes: &[u8],
-        state: &mut State<'_>,
-    ) -> Option<AnyReply> {
-        let command = ciborium::from_reader(bytes).ok()?;
-        Some(Box::new(StateMachine::apply(self, context, command, state)))
-    }
-
-    fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
-        StateMachine::end(self, context, state);
-    }
-}
-
-impl fmt::Debug for dyn Machine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("StateMachine")
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct Executor {
     group: GroupId,
-    machine: Arc<dyn Machine>,
+    machine: Arc<dyn Machine + Sync>,
     pub(super) head: Head,
     pub(super) comparison: Comparison,
     /// The voters, as the state machine sees them.
@@ -134,7 +86,7 @@ impl Executor {
     pub(super) fn open(
         storage: &Storage,
         group: GroupId,
-        machine: Arc<dyn Machine>,
+        machine: Arc<dyn Machine + Sync>,
         head: Head,
     ) -> Result<Self, OpenError> {
         let (mut sessions, rows) = (Sessions::default(), Layered::new(storage, head.table, vec![]));
@@ -224,7 +176,9 @@ impl Executor {
             let mut state = State::new(self.group, &rows, id.index - 1, validators);
             state.max_key = MAX_KEY;
             self.machine.begin(&context, &mut state);
-            let apply = |bytes: &&[u8]| self.machine.apply(&context, bytes, &mut state);
+            let mut scratch = [0; SCRATCH_LEN];
+            let apply =
+                |bytes: &&[u8]| self.machine.apply(&context, bytes, &mut scratch, &mut state);
             let replies: Vec<Option<AnyReply>> = batch.commands.iter().map(apply).collect();
             self.machine.end(&context, &mut state);
             Ok::<_, SubmitError>((state.finish().map_err(unreadable)?.0, replies))

@@ -1,6 +1,7 @@
 //! The public handle to a Raft group.
 
 mod members;
+mod starting;
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -18,22 +19,22 @@ use super::{
     links::Transfers,
     proto::Config,
     published::{Snapshot, Status},
-    storage::{KEYSPACES, Storage},
+    storage::KEYSPACES,
     survey,
-    ticket::{Invitation, MAX_CONTACTS, MAX_NAME, Ticket},
+    ticket::{Invitation, MAX_CONTACTS, Ticket},
 };
 use crate::{
-    env::random_number,
     error::SubmitError,
-    execution::machine::{Applied, StateMachine, View},
+    execution::{
+        erased::downcast,
+        machine::{Applied, StateMachine, View},
+    },
     founding::ticket::seeds_of,
     permits,
 };
 
 /// The maximum length of an encoded command.
 pub const MAX_COMMAND: usize = 8 << 20;
-/// The maximum number of voters.
-const MAX_VOTERS: u8 = 9;
 
 /// A member's options for a Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,17 +173,6 @@ pub async fn check_successor(node: &Node, ticket: &Ticket) -> Result<(), OpenErr
     }
 }
 
-fn check_founding(name: &str, voters: u8) -> Result<(), OpenError> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/".contains(c);
-    if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
-        return Err(OpenError::Name { name: name.to_owned() });
-    }
-    if !(1..=MAX_VOTERS).contains(&voters) {
-        return Err(OpenError::Voters { voters });
-    }
-    Ok(())
-}
-
 impl<S: StateMachine + Sync> RaftGroup<S> {
     /// Founds a group with this target number of voters. If the node is already in a group of that
     /// name, reopens that group instead, so a program can make the same call at every start.
@@ -196,7 +186,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
-        check_founding(name, voters)?;
+        starting::check_founding(name, voters)?;
         Self::open(node, Target::Found(name.to_owned(), voters), machine, options).await
     }
 
@@ -214,12 +204,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
-        if ticket.mesh != node.mesh() {
-            return Err(OpenError::Mesh);
-        }
-        node.dial_all(ticket.seeds.clone()).await?;
-        Box::pin(check_successor(node, ticket)).await?;
-        Self::open(node, Target::Join(ticket.invitation.clone()), machine, options).await
+        Self::open(node, starting::prepare_join(node, ticket).await?, machine, options).await
     }
 
     /// Opens a group that this node founded or joined earlier.
@@ -270,18 +255,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
-        check_founding(name, voters)?;
-        options.raft.check()?;
-        // Start the host first: at startup, it would delete the new table as garbage.
-        host::of(node).await?;
-        let storage = Storage::open(node.store())?;
-        let table = random_number();
-        let fill = node.runtime().spawn_blocking(move || storage.fill(table, rows));
-        if let Err(error) = fill.await.map_err(|_| OpenError::Closed)? {
-            admin(node, |done| Admin::Discard(table, done)).await??;
-            return Err(error);
-        }
-        let target = Target::Restore { name: name.to_owned(), voters, table };
+        let target = starting::prepare_restore(node, name, voters, Box::new(rows), options).await?;
         Self::open(node, target, machine, options).await
     }
 
@@ -291,22 +265,15 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
-        options.raft.check()?;
-        if !matches!(target, Target::Reopen(_)) && !node.may_write(&node.id()) {
-            let reason = "this node has the role reader, and members of a store or broker must be \
-                          writers: ask an admin for `aether mesh admit ID --role writer`";
-            return Err(OpenError::Invalid { reason });
-        }
         let machine = Arc::new(machine);
         let erased = Arc::clone(&machine);
-        let opened = admin(node, |reply| Admin::Open(target, (erased, options, reply))).await??;
-        let (requests, timeout) = (host::of(node).await?, options.timeout);
+        let (opened, requests) = starting::open(node, target, erased, options).await?;
         Ok(Self {
             node: node.clone(),
             machine,
             requests,
             opened,
-            timeout,
+            timeout: options.timeout,
             transfers: Transfers::of(node),
         })
     }
@@ -364,10 +331,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
                     Some(answer) => answer.unwrap_or_else(|_| Err(self.stop_reason())),
                     None => Err(SubmitError::Expired),
                 })?;
-            let Applied { height, block, index, place, reply } = applied;
-            let reply =
-                *reply.downcast().expect("the reply type matches the handle's state machine");
-            Ok(Applied { height, block, index, place, reply })
+            Ok(downcast(applied))
         })
     }
 

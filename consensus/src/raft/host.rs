@@ -20,11 +20,11 @@ use std::{
 use aether_core::{Protocol as _, PublicKey, Time};
 use aether_mesh::{Clock, Incoming, Node};
 use aether_store::{Batch, CommitError, Durability};
+use aether_task::JoinSet;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::{
     runtime,
     sync::{Mutex, mpsc, oneshot},
-    task::JoinSet,
     time::{MissedTickBehavior, interval},
 };
 

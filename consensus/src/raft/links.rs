@@ -20,9 +20,10 @@ use std::{
 
 use aether_core::{PublicKey, Time};
 use aether_mesh::{ByteCount, Node, Stream, identity::public_key};
+use aether_task::JoinSet;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc, oneshot},
-    task::{AbortHandle, JoinSet},
+    task::AbortHandle,
 };
 
 pub(super) use self::{

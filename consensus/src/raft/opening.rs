@@ -11,7 +11,7 @@ use super::{
 };
 use crate::execution::machine::StateMachine;
 
-type Rows = Box<dyn Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + Send>;
+pub(super) type Rows = Box<dyn Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + Send>;
 
 /// A constructor of [`RaftGroup`], with its arguments.
 ///

@@ -14,7 +14,7 @@ mod batch;
 #[cfg(test)]
 mod tests;
 
-use std::{any::Any, collections::VecDeque, mem, sync::Arc, time::Duration};
+use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
 use aether_core::{PublicKey, Time};
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -24,7 +24,7 @@ use super::{pipeline::Pipeline, reads::Waiter};
 use crate::{
     env::random_nonce,
     error::SubmitError,
-    execution::{machine::Applied, proto::LASTING},
+    execution::{erased::AnyReply, machine::Applied, proto::LASTING},
     simplex::proto::item::CommandBatchId,
 };
 
@@ -42,8 +42,6 @@ const MAX_PATIENCE: Duration = Duration::from_secs(3);
 /// one.
 const LIFETIME: u64 = LASTING / 2;
 
-/// A reply of any state machine.
-pub(super) type AnyReply = Box<dyn Any + Send>;
 /// The reply channel of a command.
 pub(super) type Reply = oneshot::Sender<Result<Applied<AnyReply>, SubmitError>>;
 

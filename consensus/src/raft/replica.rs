@@ -20,7 +20,7 @@ use self::{echoes::Echoes, inquiries::RecentCommit, logging::Logged};
 use super::{
     Halt,
     error::OpenError,
-    executor::{Executor, Machine},
+    executor::Executor,
     handle::Options,
     health::lacks_room,
     inquiry::Finding,
@@ -41,6 +41,7 @@ use super::{
 use crate::{
     env::{self, random_number},
     error::SubmitError,
+    execution::erased::Machine,
 };
 
 /// The interval at which a replica that is not yet a member asks to join.
@@ -125,7 +126,7 @@ impl Replica {
     pub(super) fn open(
         Io { storage, metrics, .. }: &Io,
         (slot, me, group): (Slot, ReplicaId, Invitation),
-        (machine, options): (Arc<dyn Machine>, Options),
+        (machine, options): (Arc<dyn Machine + Sync>, Options),
         has_seeds: bool,
         now: Time,
     ) -> Result<Self, OpenError> {

@@ -8,7 +8,7 @@ use std::{
 
 use aether_core::PublicKey;
 use aether_mesh::{Node, identity::public_key};
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future::BoxFuture, stream};
 
 use super::{
     error::OpenError,
@@ -44,47 +44,50 @@ async fn ask_all(
 }
 
 /// Asks this node, `peers`, and the members that they report. The `skipped` node counts as down.
-pub(super) async fn health_of(
-    node: &Node,
-    groups: &[Invitation],
+/// Boxed, so that it is compiled in this crate.
+pub(super) fn health_of<'a>(
+    node: &'a Node,
+    groups: &'a [Invitation],
     mut peers: BTreeSet<PublicKey>,
     skipped: Option<PublicKey>,
-) -> Result<Vec<Health>, OpenError> {
-    let mut findings = vec![BTreeMap::new(); groups.len()];
-    let mut asked = BTreeSet::from_iter(skipped);
-    peers.retain(|peer| !asked.contains(peer));
-    let me = node.secret_key().public();
-    peers.insert(me);
-    let given_up = tokio::time::sleep(LEADER_GIVEN_UP);
-    for _ in 0..MAX_ROUNDS {
-        asked.extend(&peers);
-        for (peer, found) in ask_all(node, std::mem::take(&mut peers), groups).await? {
-            // A restored copy may be older than all of the group's current members.
-            if peer == me && found.iter().filter_map(Finding::report).any(Report::is_stranded) {
-                peers.extend(mesh_nodes(node).await?.difference(&asked).take(MAX_ASKED));
-            }
-            for (all, finding) in findings.iter_mut().zip(found) {
-                if let Some(report) = finding.report() {
-                    let named = report.membership.members().chain(&report.leader);
-                    peers.extend(named.map(|id| id.node).filter(|node| !asked.contains(node)));
+) -> BoxFuture<'a, Result<Vec<Health>, OpenError>> {
+    Box::pin(async move {
+        let mut findings = vec![BTreeMap::new(); groups.len()];
+        let mut asked = BTreeSet::from_iter(skipped);
+        peers.retain(|peer| !asked.contains(peer));
+        let me = node.secret_key().public();
+        peers.insert(me);
+        let given_up = tokio::time::sleep(LEADER_GIVEN_UP);
+        for _ in 0..MAX_ROUNDS {
+            asked.extend(&peers);
+            for (peer, found) in ask_all(node, std::mem::take(&mut peers), groups).await? {
+                // A restored copy may be older than all of the group's current members.
+                if peer == me && found.iter().filter_map(Finding::report).any(Report::is_stranded) {
+                    peers.extend(mesh_nodes(node).await?.difference(&asked).take(MAX_ASKED));
                 }
-                all.insert(peer, finding);
+                for (all, finding) in findings.iter_mut().zip(found) {
+                    if let Some(report) = finding.report() {
+                        let named = report.membership.members().chain(&report.leader);
+                        peers.extend(named.map(|id| id.node).filter(|node| !asked.contains(node)));
+                    }
+                    all.insert(peer, finding);
+                }
             }
         }
-    }
-    // A leader that has just died also has followers, so ask them again.
-    if findings.iter().any(|all| Health::judge(all).unreachable_leader.is_some()) {
-        given_up.await;
-        asked.retain(|peer| {
-            findings.iter().any(|all| all.get(peer).and_then(Finding::report).is_some())
-        });
-        for (peer, found) in ask_all(node, asked, groups).await? {
-            for (all, finding) in findings.iter_mut().zip(found) {
-                all.insert(peer, finding);
+        // A leader that has just died also has followers, so ask them again.
+        if findings.iter().any(|all| Health::judge(all).unreachable_leader.is_some()) {
+            given_up.await;
+            asked.retain(|peer| {
+                findings.iter().any(|all| all.get(peer).and_then(Finding::report).is_some())
+            });
+            for (peer, found) in ask_all(node, asked, groups).await? {
+                for (all, finding) in findings.iter_mut().zip(found) {
+                    all.insert(peer, finding);
+                }
             }
         }
-    }
-    Ok(findings.iter().map(Health::judge).collect())
+        Ok(findings.iter().map(Health::judge).collect())
+    })
 }
 
 /// Returns the health of several groups. This node needn't be a member: it asks `peers`, and the

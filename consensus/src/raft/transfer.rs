@@ -13,10 +13,10 @@ use aether_core::{
 };
 use aether_mesh::{FrameReader, Node, Stream, identity::peer_id};
 use aether_store::{Batch, MAX_VALUE};
+use aether_task::spawn_blocking;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     sync::{mpsc, oneshot},
-    task::spawn_blocking,
     time::timeout,
 };
 use tokio_util::bytes::Bytes;

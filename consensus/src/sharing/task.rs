@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use aether_core::PublicKey;
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Clock, Node, identity::peer_id};
+use aether_task::spawn_blocking;
 use futures::{
     StreamExt as _,
     future::{BoxFuture, abortable},
@@ -15,7 +16,6 @@ use futures::{
 };
 use tokio::{
     sync::{Notify, mpsc, watch},
-    task::spawn_blocking,
     time::{sleep, timeout},
 };
 
@@ -30,7 +30,7 @@ use crate::{
     env::wall,
     error::SubmitError,
     execution::machine::StateMachine,
-    group::{handle::Group, redial::reconnected},
+    group::{handle::Group, member::Member, redial::reconnected},
 };
 
 /// The maximum number of followers that are served.
@@ -61,40 +61,47 @@ impl Sharing {
     pub async fn open<S: StateMachine>(
         group: &Group<S>,
     ) -> Result<(Self, SharingTask), SubmitError> {
-        let set = group.status().await?.validators;
-        let node = Node::clone(&*group.beside.upgrade().ok_or(SubmitError::Closed)?);
-        let id = group.id();
-        let store = node.store().clone();
-        let opened = spawn_blocking(move || Rows::open(store, &id)).await;
-        let (rows, stored) = opened
-            .map_err(|_| SubmitError::Closed)?
-            .map_err(|error| SubmitError::Read { reason: error.to_string() })?;
-        let first = stored.last().map_or(0, |(number, _)| number + 1);
-        let state = watch::Sender::new(State {
-            board: Board::starting_at(first),
-            rounds: Rounds::new(node.secret_key().public(), &set),
-            bookmarks: Bookmarks::default(),
-            clock: Clock::start(),
-            is_restored: stored.is_empty(),
-            written: first,
-            synced: first,
-            removed: Vec::new(),
-            failure: None,
-        });
-        let later = stream::unfold(group.clone(), |group| async move {
-            sleep(POLL).await;
-            let set = group.status().await.ok()?.validators;
-            Some((set, group))
-        });
-        let metrics = Arc::new(Metrics::new(&node, &id));
-        let task = SharingTask {
-            journal: Journal { rows, state: state.clone() },
-            stored,
-            validators: stream::iter([set]).chain(later).boxed(),
-            link_id: group.link_id,
-            node,
-        };
-        Ok((Self { state, metrics }, task))
+        Self::open_boxed(&group.member).await
+    }
+
+    /// Boxed, so that it is compiled in this crate.
+    fn open_boxed(member: &Member) -> BoxFuture<'_, Result<(Self, SharingTask), SubmitError>> {
+        Box::pin(async move {
+            let set = member.status().await?.validators;
+            let node = Node::clone(&*member.beside.upgrade().ok_or(SubmitError::Closed)?);
+            let id = member.id;
+            let store = node.store().clone();
+            let opened = spawn_blocking(move || Rows::open(store, &id)).await;
+            let (rows, stored) = opened
+                .map_err(|_| SubmitError::Closed)?
+                .map_err(|error| SubmitError::Read { reason: error.to_string() })?;
+            let first = stored.last().map_or(0, |(number, _)| number + 1);
+            let state = watch::Sender::new(State {
+                board: Board::starting_at(first),
+                rounds: Rounds::new(node.secret_key().public(), &set),
+                bookmarks: Bookmarks::default(),
+                clock: Clock::start(),
+                is_restored: stored.is_empty(),
+                written: first,
+                synced: first,
+                removed: Vec::new(),
+                failure: None,
+            });
+            let later = stream::unfold(member.clone(), |member| async move {
+                sleep(POLL).await;
+                let set = member.status().await.ok()?.validators;
+                Some((set, member))
+            });
+            let metrics = Arc::new(Metrics::new(&node, &id));
+            let task = SharingTask {
+                journal: Journal { rows, state: state.clone() },
+                stored,
+                validators: stream::iter([set]).chain(later).boxed(),
+                link_id: member.link_id,
+                node,
+            };
+            Ok((Self { state, metrics }, task))
+        })
     }
 }
 

@@ -26,6 +26,7 @@ use aether_mesh::{
     blobs::{AddError, BlobStatus, BlobStore, GetError, PinError, PinScope},
 };
 use aether_store::{Batch, CommitError, Durability, Keyspace, ReadError, Store};
+use aether_task::Spawn as _;
 use tokio::{runtime, sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -239,7 +240,7 @@ impl Snapshots {
             let result = getting.await;
             let _ = events_tx.send(SnapshotEvent::Fetched(Box::new(offer), result)).await;
         };
-        self.runtime.spawn(self.stop.clone().run_until_cancelled_owned(fetch));
+        self.runtime.spawn_task(self.stop.clone().run_until_cancelled_owned(fetch));
     }
 
     /// Records that the fetch has finished, successfully or not.

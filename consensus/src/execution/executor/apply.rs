@@ -12,7 +12,7 @@ use crate::{
     env::now,
     execution::{
         batch::{FinalBatch, notify},
-        machine::{Context, State, StateMachine, View},
+        machine::{Context, State, View},
         offence::Offence,
         pool::Pool,
         quorum_rules::proto::{FIRST_BLOCK_MARK, QuorumRules},
@@ -64,7 +64,7 @@ pub(crate) enum ApplyError {
     Unknown { reason: String },
 }
 
-impl<S: StateMachine> Execution<S> {
+impl Execution {
     /// Checks that this member had the state that a final header commits to, if it still knows.
     pub(crate) fn check_root(&self, header: &Header, chain: &Chain) -> Result<(), ApplyError> {
         match self.root_at(header.applied.height, chain) {
@@ -80,8 +80,8 @@ impl<S: StateMachine> Execution<S> {
         &mut self,
         stored: &StoredBlock,
         batch: &mut Batch,
-        pool: &mut Pool<S>,
-    ) -> Result<Vec<Completion<S>>, ApplyError> {
+        pool: &mut Pool,
+    ) -> Result<Vec<Completion>, ApplyError> {
         let (block, header) = (&stored.block, stored.block.header());
         let is_recovery = self.overrule_elections(stored);
         let elections = self.elections.clone();
@@ -106,7 +106,7 @@ impl<S: StateMachine> Execution<S> {
                 Item::Lot { id, expires, commands } => {
                     let (block, mut replies) = (*block.hash(), pool.finish_batch(&id));
                     let lot = FinalBatch { context: &context, block, index, expires, commands };
-                    let outcomes = lot.apply(&self.machine, &mut self.assembler, &mut state);
+                    let outcomes = lot.apply(&*self.machine, &mut self.assembler, &mut state);
                     notify(&mut self.subscribers, &outcomes, &mut waiting);
                     for outcome in outcomes {
                         self.applied += 1;

@@ -9,7 +9,6 @@ use aether_store::{Batch, ReadError};
 use super::Execution;
 use crate::{
     env::now,
-    execution::machine::StateMachine,
     snapshots::{
         self,
         proto::{checkpoints::SnapshotMeta, format::Head},
@@ -26,7 +25,7 @@ use crate::{
 /// hasn't can neither vote for the block nor apply it.
 const SNAPSHOT_GRACE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 
-impl<S: StateMachine> Execution<S> {
+impl Execution {
     /// Returns the rows that `space` selects: the application's rows, the Merkle tree's pages, or
     /// the parts of large commands.
     const fn space(&self, space: u8) -> &Rows {

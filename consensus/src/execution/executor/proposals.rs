@@ -10,7 +10,6 @@ use crate::{
     comparison::proto::MAX_CLOCK_DRIFT,
     env::now,
     execution::{
-        machine::StateMachine,
         pool::Pool,
         quorum_rules::proto::{FIRST_BLOCK_MARK, QuorumRules},
     },
@@ -23,7 +22,7 @@ use crate::{
     storage::chain::Chain,
 };
 
-impl<S: StateMachine> Execution<S> {
+impl Execution {
     /// Queues evidence for a block, unless the group already knows of the offender.
     pub(crate) fn add_evidence(&mut self, evidence: Evidence) {
         if !self.offenders.contains_key(&(evidence.epoch(), evidence.offender())) {
@@ -58,7 +57,7 @@ impl<S: StateMachine> Execution<S> {
         time: u64,
         ancestors: &[Arc<Block>],
         even_empty: bool,
-        pool: &Pool<S>,
+        pool: &Pool,
     ) -> Option<Draft> {
         let time = ancestors.last().map_or(time, |before| time.max(before.header().time));
         let parent = ancestors.last().map_or(self.height, |it| it.header().height);
@@ -83,7 +82,7 @@ impl<S: StateMachine> Execution<S> {
         newest.unwrap_or(*self.checkpoints.newest())
     }
 
-    fn fill(&self, payload: &mut Payload, ancestors: &[Arc<Block>], pool: &Pool<S>, time: u64) {
+    fn fill(&self, payload: &mut Payload, ancestors: &[Arc<Block>], pool: &Pool, time: u64) {
         for evidence in self.evidence.values() {
             if !payload.push(&Item::Evidence(*evidence).encode()) {
                 return;

@@ -7,13 +7,13 @@ use aether_core::PublicKey;
 use super::Execution;
 use crate::{
     execution::{
-        machine::{StateMachine, View},
+        machine::View,
         quorum_rules::proto::{FIRST_BLOCK_MARK, QuorumRules},
     },
     simplex::proto::{block::Payload, item::Item},
 };
 
-impl<S: StateMachine> Execution<S> {
+impl Execution {
     /// Notes the rules that members have reported. `me` is this member's key.
     pub(crate) fn note_rules(&mut self, me: PublicKey, mut reported: BTreeMap<PublicKey, u64>) {
         reported.insert(me, self.machine.rules());
@@ -65,11 +65,8 @@ impl<S: StateMachine> Execution<S> {
             Ok(Item::Lot { commands, .. }) => Some(commands.iter()),
             _ => None,
         });
-        let mut commands = batches
-            .flatten()
-            .filter_map(|bytes| ciborium::from_reader::<S::Command, _>(bytes).ok());
         let state = View::new(&self.rows, self.height);
-        self.machine.wants_quorum_rules(stated.version(), &mut commands, &state)
+        self.machine.wants_quorum_rules(stated.version(), &mut batches.flatten(), &state)
     }
 }
 

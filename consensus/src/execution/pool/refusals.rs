@@ -19,7 +19,6 @@ use aether_light::Validators;
 use super::{Pool, Source};
 use crate::{
     error::SubmitError,
-    execution::machine::StateMachine,
     simplex::proto::item::{CommandBatchId, Commands, Item},
 };
 
@@ -63,7 +62,7 @@ pub(super) enum Refused {
     Withdrawn { reason: String },
 }
 
-impl<S: StateMachine> Pool<S> {
+impl Pool {
     /// Notes a refusal. Withdraws the batch once an honest validator must be among the refusers.
     pub(crate) fn on_refusal(&mut self, from: PublicKey, set: &Validators, refusal: Refusal) {
         let Refusal { id, reason, .. } = refusal;

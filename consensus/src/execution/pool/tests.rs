@@ -1,24 +1,12 @@
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::{
-    execution::machine::{Context, State},
-    simplex::proto::item::MAX_LOT,
-};
-
-struct Silent;
-
-impl StateMachine for Silent {
-    type Command = ();
-    type Reply = ();
-
-    fn apply(&self, _: &Context<'_>, (): (), _: &mut State<'_>) {}
-}
+use crate::simplex::proto::item::MAX_LOT;
 
 #[test]
 fn what_a_fast_clock_has_dated_expires_once_the_time_is_right() {
     for (expires, is_dropped) in [(LASTING, false), (LASTING + 60_000, true), (u64::MAX, true)] {
-        let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+        let mut pool = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
         let (reply, mut answer) = oneshot::channel();
         pool.submit(&[1], reply, expires, Order::Kept);
         assert_eq!(pool.take_unsent().len(), 1);
@@ -29,8 +17,8 @@ fn what_a_fast_clock_has_dated_expires_once_the_time_is_right() {
 
 #[test]
 fn what_has_expired_doesn_t_hold_up_what_is_counted_after_it() {
-    let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
-    let submit = |pool: &mut Pool<Silent>| {
+    let mut pool = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+    let submit = |pool: &mut Pool| {
         let (reply, answer) = oneshot::channel();
         pool.submit(&[1], reply, 10, Order::Kept);
         assert_eq!(pool.take_unsent().len(), 1);
@@ -48,10 +36,9 @@ fn what_has_expired_doesn_t_hold_up_what_is_counted_after_it() {
 
 #[test]
 fn commands_gather_only_behind_others_and_up_to_a_frame() {
-    let mut pool: Pool<Silent> = Pool::new([1; 16], 8 << 20, Histogram::new([1.0]));
-    let submit = |pool: &mut Pool<Silent>, len| {
-        pool.submit(&vec![0; len], oneshot::channel().0, 10, Order::Kept)
-    };
+    let mut pool = Pool::new([1; 16], 8 << 20, Histogram::new([1.0]));
+    let submit =
+        |pool: &mut Pool, len| pool.submit(&vec![0; len], oneshot::channel().0, 10, Order::Kept);
     submit(&mut pool, 1);
     assert!(pool.has_unsent() && !pool.is_gathering(), "a lone command doesn't wait");
     pool.take_unsent();
@@ -73,7 +60,7 @@ fn commands_gather_only_behind_others_and_up_to_a_frame() {
 
 #[test]
 fn a_stale_batch_is_refused_only_once_its_withdrawal_is_final() {
-    let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+    let mut pool = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
     let (reply, mut answer) = oneshot::channel();
     pool.submit(&[1], reply, 10, Order::Kept);
     pool.take_unsent();
@@ -91,7 +78,7 @@ fn a_stale_batch_is_refused_only_once_its_withdrawal_is_final() {
 
 #[test]
 fn no_query_joins_a_barrier_that_was_resent() {
-    let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+    let mut pool = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
     pool.barrier(10, Box::new(|_| ()));
     pool.barrier(10, Box::new(|_| ()));
     assert_eq!((pool.resend_frames(Duration::ZERO).len(), pool.len()), (1, 1));

@@ -9,7 +9,6 @@ use super::{Driver, vote_log::Held};
 use crate::{
     comparison::proto::{Admission, Origin},
     error::{OpenError, SubmitError},
-    execution::machine::StateMachine,
     founding::handle::Memberships,
     simplex::proto::record::LogState,
     storage::chain::Chain,
@@ -53,7 +52,7 @@ fn origin(log: &LogState, height: u64, has_joined_late: bool) -> Option<Origin> 
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     pub(super) fn try_admission(&mut self) {
         self.is_newly_admitted &= self.config.me.is_some() && !self.simplex.is_voting();
         if self.admission.is_none() || self.halt.is_some() {

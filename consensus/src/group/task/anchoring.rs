@@ -6,12 +6,11 @@ use super::Driver;
 use crate::{
     elections::proto::recovery,
     error::{OpenError, SubmitError},
-    execution::machine::StateMachine,
     recovery::proto::{Survivor, is_fresh_recovery},
     simplex::proto::replica::To,
 };
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Passes a recovery that is due, and lets a member with memory vote once it has arrived.
     pub(super) fn follow_anchor(&mut self) {
         if self.halt.is_some() {

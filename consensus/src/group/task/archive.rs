@@ -6,13 +6,13 @@
 //! the block within a timeout. The timeout runs only while a quorum is connected, so that no single
 //! peer can make an archive node lose its blocks.
 //!
-//! A member with a [local history](StateMachine::local_history) does the same, also when it joins.
+//! A member with a [local history](crate::StateMachine::local_history) does the same, also when it
+//! joins.
 
 use std::time::Duration;
 
 use super::Driver;
 use crate::{
-    execution::machine::StateMachine,
     group::links,
     simplex::proto::{
         message::Message,
@@ -56,7 +56,7 @@ impl Search {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Whether to decline a snapshot, because a peer may have the blocks.
     pub(super) fn waits_for_blocks(&mut self, offer: &Offer) -> bool {
         let height = self.chain.height();

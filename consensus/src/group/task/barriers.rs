@@ -12,7 +12,6 @@ use super::Driver;
 use crate::{
     barriers::proto::{Barriers, Freshness, Message, Output, Reach, Standing},
     error::SubmitError,
-    execution::machine::StateMachine,
     group::{barrier::Barrier, links},
     simplex::proto::replica::{Peer, To},
 };
@@ -54,7 +53,7 @@ impl Drop for Reads {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     pub(super) fn on_barrier_frame(&mut self, from: Peer, bytes: &[u8]) {
         match (Message::decode(bytes), self.peers.key(from)) {
             (Ok(Some(Message::Passed { .. })), Some(key)) if !self.may_vouch(&key) => {}

@@ -11,7 +11,7 @@ use super::{Driver, persistence::OnCommit};
 use crate::{
     env::now,
     error::OpenError,
-    execution::{machine::StateMachine, replies::Completion, subscriber::Subscriber},
+    execution::{replies::Completion, subscriber::Subscriber},
     group::links,
     simplex::proto::{
         absences::Absences,
@@ -32,7 +32,7 @@ const MAX_UNSENT: usize = 16 << 20;
 /// The maximum time spent pruning per tick.
 const MAX_PRUNING: Duration = Duration::from_millis(50);
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Answers a peer at height `after` with the next blocks, and with a snapshot offer if it is
     /// behind the second-latest checkpoint. A peer without any block gets only the offer, unless
     /// it may want the blocks for its local history.

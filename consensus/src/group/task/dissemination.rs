@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{Driver, RESEND_AFTER, TICK};
 use crate::{
     env::now,
-    execution::{machine::StateMachine, pool::Frame},
+    execution::pool::Frame,
     simplex::proto::replica::{Peer, To},
 };
 
@@ -33,7 +33,7 @@ pub(super) struct Sending {
     next_resend: Option<Instant>,
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Sends the unsent commands, unless they are being held back for batching.
     pub(super) fn offer_commands(&mut self) {
         let may_wait = self.pool.is_gathering() && self.simplex.is_voting();

@@ -10,9 +10,7 @@ use aether_light::Certificate;
 
 use super::{Driver, vote_log::Held};
 use crate::{
-    env::now,
-    execution::{machine::StateMachine, replies::Completion},
-    simplex::proto::block::Block,
+    env::now, execution::replies::Completion, simplex::proto::block::Block,
     storage::chain::StoredBlock,
 };
 
@@ -46,7 +44,7 @@ impl Unlogged {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     pub(super) fn on_finalized(&mut self, block: Arc<Block>, finalization: Option<Certificate>) {
         if !self.anchor.checkpoint.allows(&self.config.group, block.header()) {
             return self.halt_as_forked(block.header().height);
@@ -81,7 +79,7 @@ impl<S: StateMachine> Driver<S> {
         }
         let (mut blocks, applied) = (self.chain.take(), self.execution.applied());
         let checkpoint = self.execution.checkpoints().height();
-        let (mut done, started): (Vec<Completion<S>>, _) = (Vec::new(), now());
+        let (mut done, started): (Vec<Completion>, _) = (Vec::new(), now());
         for (at, stored) in blocks.iter().enumerate() {
             if !self.has_snapshot_for(stored) {
                 self.chain.put_back(blocks.split_off(at));

@@ -9,7 +9,6 @@ use aether_light::SignedVote;
 use super::Driver;
 use crate::{
     comparison::proto::Activity,
-    execution::machine::StateMachine,
     group::links,
     simplex::proto::{
         block::Block,
@@ -23,7 +22,7 @@ const MAX_PUSHED: usize = 2 << 20;
 /// A follower with more bytes queued than this gets no proposal.
 const MAX_QUEUED: usize = 1 << 20;
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Sends this leader's proposal to the followers that keep up.
     pub(super) fn push_to_followers(&mut self, vote: SignedVote, block: Arc<Block>) {
         let reports = self.comparison.reports(self.clock.now());

@@ -9,7 +9,7 @@ use super::Driver;
 use crate::{
     comparison::proto::Report,
     execution::{
-        machine::StateMachine,
+        erased::Machine,
         pool::{self, Refusal},
     },
     group::links::{self, Event},
@@ -22,7 +22,7 @@ use crate::{
     snapshots::Offer,
 };
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
             Event::Up { peer, link } => {
@@ -202,15 +202,15 @@ impl<S: StateMachine> Driver<S> {
 }
 
 /// Wraps the state machine's prepare hook, if any, to run on frames before the driver gets them.
-pub(super) fn preparer<S: StateMachine>(machine: &S) -> Option<links::Prepare> {
+pub(super) fn preparer(machine: &dyn Machine) -> Option<links::Prepare> {
     let prepare = machine.prepare()?;
     Some(Arc::new(move |frames| {
-        let mut all: Vec<S::Command> = Vec::new();
         // The driver reports malformed frames.
-        for (_, item) in frames.iter().flat_map(|bytes| pool::items(bytes).map_while(Result::ok)) {
-            let Item::Lot { commands, .. } = item else { continue };
-            all.extend(commands.iter().flat_map(ciborium::from_reader::<S::Command, _>));
-        }
-        prepare(&all);
+        let items = frames.iter().flat_map(|bytes| pool::items(bytes).map_while(Result::ok));
+        let batches = items.filter_map(|(_, item)| match item {
+            Item::Lot { commands, .. } => Some(commands.iter()),
+            _ => None,
+        });
+        prepare(&mut batches.flatten());
     }))
 }

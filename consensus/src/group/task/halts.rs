@@ -6,10 +6,7 @@ use aether_store::CommitError;
 
 use super::Driver;
 use crate::{
-    comparison::proto::Halt,
-    env::random_nonce,
-    error::SubmitError,
-    execution::{executor::ApplyError, machine::StateMachine},
+    comparison::proto::Halt, env::random_nonce, error::SubmitError, execution::executor::ApplyError,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -20,7 +17,7 @@ struct Fork(u64);
 #[error("the validators have accepted a later start of this key")]
 struct Replaced;
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Halts this member until the group is reopened.
     pub(super) fn fail(&mut self, what: &str, error: &(dyn Error + 'static)) {
         let group = self.config.group;

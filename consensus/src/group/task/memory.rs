@@ -12,7 +12,6 @@ use super::Driver;
 use crate::{
     comparison::proto::{Admission, Origin},
     error::SubmitError,
-    execution::machine::StateMachine,
 };
 
 /// The most members that are remembered.
@@ -31,7 +30,7 @@ impl Companions {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     pub(super) fn note_companions(&mut self) {
         if !self.config.decides_alone() || self.admission.is_some() || self.halt.is_some() {
             return;

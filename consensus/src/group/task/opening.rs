@@ -6,6 +6,7 @@ use aether_core::PublicKey;
 use aether_light::{Genesis, GroupId};
 use aether_mesh::{AcceptError, Clock, Node, identity::peer_id};
 use aether_store::{Batch, Durability};
+use aether_task::Spawn as _;
 use tokio::{
     runtime,
     sync::{mpsc, oneshot, watch},
@@ -26,7 +27,7 @@ use crate::{
     elections::proto::epochs::Elections,
     env::{now, random_nonce},
     error::{OpenError, SubmitError},
-    execution::{changes::ChangeReader, machine::StateMachine, pool::Pool},
+    execution::{changes::ChangeReader, erased::Machine, pool::Pool},
     group::{
         exit::Exit,
         links::{self, LinkTargets, Peers},
@@ -44,13 +45,13 @@ use crate::{
 };
 
 /// Opens the stored state and starts the driver thread and links. They also stop with the node.
-pub(crate) async fn start<S: StateMachine>(
+pub(crate) async fn start(
     node: &Node,
     genesis: Genesis,
-    machine: S,
+    machine: Box<dyn Machine>,
     options: Options,
     anchor: Anchor,
-    requests: mpsc::Receiver<Request<S>>,
+    requests: mpsc::Receiver<Request>,
 ) -> Result<(Arc<Exit>, ChangeReader, LoneHeight), OpenError> {
     let has_joined_late = admission::has_joined_late(node, genesis.id()?).await;
     let name = links::stream_name(&anchor.link_id(&genesis.id()?));
@@ -62,7 +63,7 @@ pub(crate) async fn start<S: StateMachine>(
     let (events, events_rx) = mpsc::channel(MAX_EVENTS);
     let (started, opened) = oneshot::channel();
     let (wants, wanted) = watch::channel(LinkTargets::new(genesis.validators.clone()));
-    let prepare = preparer(&machine);
+    let prepare = preparer(&*machine);
     let own = node.clone();
     let group = genesis.clone();
     let main = node.runtime().clone();
@@ -103,7 +104,7 @@ pub(crate) async fn start<S: StateMachine>(
     let (changes, lone_height, slow_frames) = opened.await.map_err(|_| OpenError::Closed)??;
     let sink = links::EventSink { events, prepare, slow_frames };
     let links = links::Links::new(node.clone(), name, wanted, sink);
-    node.runtime().spawn(links.run(incoming, ended).instrument(links_span));
+    node.runtime().spawn_task(links.run(incoming, ended).instrument(links_span));
     Ok((exit, changes, lone_height))
 }
 
@@ -133,11 +134,11 @@ fn first_targets(config: &Config, anchor: &Anchor, admission: Option<&Admission>
     targets
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     fn open(
         node: &Node,
         genesis: Genesis,
-        machine: S,
+        machine: Box<dyn Machine>,
         options: Options,
         anchor: Anchor,
         has_joined_late: bool,

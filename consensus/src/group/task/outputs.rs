@@ -5,7 +5,7 @@ use aether_core::Protocol as _;
 use super::{Driver, proposal_pacing::BuildRequest};
 use crate::{
     env::{now, wall},
-    execution::{executor::VerifyRequest, machine::StateMachine},
+    execution::executor::VerifyRequest,
     group::links,
     simplex::proto::{
         compact::Compact,
@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Carries out the protocol's outputs, in order.
     pub(super) fn drain_outputs(&mut self) {
         self.follow_anchor();

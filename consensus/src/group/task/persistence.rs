@@ -15,10 +15,7 @@ use rand::RngExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::Driver;
-use crate::{
-    env::now, execution::machine::StateMachine, simplex::proto::replica::Input,
-    storage::chain::remove_segments,
-};
+use crate::{env::now, simplex::proto::replica::Input, storage::chain::remove_segments};
 
 /// The maximum number of pending commits before a member ignores incoming frames. Each holds a few
 /// seconds of changes, or the rows of 8 MiB of blocks.
@@ -84,7 +81,7 @@ impl ChainWriter {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Syncs everything up to `view`. `ends` is set if that view is the last of its epoch.
     pub(super) fn sync(&mut self, view: u64, ends: bool) {
         let (epoch, segment) = (self.config.epoch, self.chain.take_pruned_segment());
@@ -166,7 +163,7 @@ impl<S: StateMachine> Driver<S> {
                     let segments = self.chain.segments();
                     // Delete in the background: deleting a large file takes longer than a view
                     // lasts.
-                    tokio::task::spawn_blocking(move || remove_segments(&segments, segment));
+                    aether_task::spawn_blocking(move || remove_segments(&segments, segment));
                 }
                 self.step(Input::Stored { epoch, view });
                 if ends {

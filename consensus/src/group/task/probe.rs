@@ -6,8 +6,8 @@
 
 use aether_light::{GroupId, Validator};
 use aether_mesh::{Node, PeerId, identity::peer_id};
+use aether_task::JoinSet;
 use futures::future::join_all;
-use tokio::task::JoinSet;
 
 use crate::{
     error::SubmitError,

@@ -6,7 +6,6 @@ use super::Driver;
 use crate::{
     comparison::proto::{Activity, Concern},
     env::now,
-    execution::machine::StateMachine,
     group::status::{Progress, Status},
     simplex::proto::replica::Peer,
 };
@@ -14,7 +13,7 @@ use crate::{
 /// A view that has lasted less than this is never a stall.
 const MIN_STALL: Duration = Duration::from_secs(10);
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     pub(super) fn progress(&self) -> Progress {
         // A view with a failed leader takes a whole timeout, and the group still works.
         let stalled_for =

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::{
     env::now,
-    execution::{machine::StateMachine, pool::Pool},
+    execution::pool::Pool,
     simplex::proto::{block::Block, compact::Compact, message::Message, replica::Peer},
 };
 
@@ -43,11 +43,11 @@ impl Proposals {
     }
 
     /// Handles a compact proposal. Returns the full proposal if the pool has all its commands.
-    pub(super) fn on_compact<S: StateMachine>(
+    pub(super) fn on_compact(
         &mut self,
         from: Peer,
         compact: Compact,
-        pool: &Pool<S>,
+        pool: &Pool,
     ) -> Option<Message> {
         self.partial.remove(&from);
         if let Some(block) = pool.reconstruct(&self.group, &compact) {
@@ -60,11 +60,7 @@ impl Proposals {
 
     /// Returns the proposals completed by newly arrived commands. Drops proposals at or below the
     /// finalized `height`.
-    pub(super) fn complete<S: StateMachine>(
-        &mut self,
-        pool: &Pool<S>,
-        height: u64,
-    ) -> Vec<(Peer, Message)> {
+    pub(super) fn complete(&mut self, pool: &Pool, height: u64) -> Vec<(Peer, Message)> {
         let mut whole = Vec::new();
         self.partial.retain(|from, partial| {
             if partial.compact.header.height <= height {

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::Driver;
 use crate::{
     error::SubmitError,
-    execution::{executor::Execution, machine::StateMachine, reader::Reader},
+    execution::{executor::Execution, reader::Reader},
     light::proto::TreeError,
     simplex::proto::block::Block,
     storage::chain::Chain,
@@ -34,7 +34,7 @@ pub(super) struct Readers {
     pub(super) states: Vec<(u64, ReaderReply)>,
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Hands out the readers whose height has been reached. Ends all waits on a halted member.
     pub(super) fn serve_readers(&mut self) {
         let serving = self.check_serving();
@@ -62,11 +62,7 @@ impl<S: StateMachine> Driver<S> {
 impl Readers {
     /// Serves each row proof request once the latest finalized block commits to a state at least as
     /// new as the request.
-    pub(super) fn serve_proofs<S: StateMachine>(
-        &mut self,
-        chain: &Chain,
-        execution: &Execution<S>,
-    ) {
+    pub(super) fn serve_proofs(&mut self, chain: &Chain, execution: &Execution) {
         let Some(finality) = chain.newest_finality() else { return };
         let named = finality.headers[0].applied.height;
         for (asked, key, reply) in std::mem::take(&mut self.proofs) {
@@ -116,9 +112,9 @@ fn one_reply<E>(blocks: impl Iterator<Item = Result<Arc<Block>, E>>) -> Result<V
 
 /// Proves a row against the state that a block commits to. Returns `None` if this member lost
 /// that state in a restart.
-fn prove_row<S: StateMachine>(
+fn prove_row(
     chain: &Chain,
-    execution: &Execution<S>,
+    execution: &Execution,
     key: &[u8],
     by: &Finality,
 ) -> Result<Option<RowProof>, SubmitError> {

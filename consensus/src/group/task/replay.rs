@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     comparison::proto::Halt,
     error::OpenError,
-    execution::{executor::Execution, machine::StateMachine, pool::Pool},
+    execution::{erased::Machine, executor::Execution, pool::Pool},
     group::metrics,
     snapshots,
     storage::chain::Chain,
@@ -23,11 +23,11 @@ use crate::{
 const BLOCKS_PER_COMMIT: u64 = 32;
 
 /// Opens the stored blocks and state. Also returns the halt that still holds, if any.
-pub(super) fn open_state<S: StateMachine>(
+pub(super) fn open_state(
     node: &Node,
     genesis: &Genesis,
-    machine: S,
-) -> Result<(Chain, Execution<S>, Option<Halt>), OpenError> {
+    machine: Box<dyn Machine>,
+) -> Result<(Chain, Execution, Option<Halt>), OpenError> {
     let open_chain = || Chain::open(node.store(), genesis.id()?, genesis);
     let mut chain = open_chain()?;
     let mut execution = Execution::open(machine, &chain, genesis)?;
@@ -46,11 +46,11 @@ pub(super) fn open_state<S: StateMachine>(
     Ok((chain, execution, halt))
 }
 
-fn replay<S: StateMachine>(
+fn replay(
     node: &Node,
     genesis: &Genesis,
     mut chain: Chain,
-    execution: &mut Execution<S>,
+    execution: &mut Execution,
 ) -> Result<(), Box<dyn Error>> {
     let store = node.store();
     let last = chain.height();

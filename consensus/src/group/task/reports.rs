@@ -10,7 +10,6 @@ use super::Driver;
 use crate::{
     comparison::proto::{Activity, Halt, REPORT_INTERVAL, Report},
     env::{random_nonce, wall},
-    execution::machine::StateMachine,
     group::links,
     simplex::proto::{
         message::Message,
@@ -34,7 +33,7 @@ impl Reporting {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     pub(super) fn report(&self) -> Report {
         let (tip, _) = self.chain.newest();
         let (epoch, activity, has_memory) = self.standing();

@@ -17,7 +17,6 @@ use crate::{
     env::random_nonce,
     error::{OpenError, SubmitError},
     execution::{
-        machine::StateMachine,
         offence::Offence,
         parts::proto::split,
         pool::Order,
@@ -34,17 +33,17 @@ use crate::{
 const MAX_HEADERS: usize = 128;
 
 /// The reply channel for each part of a large command, or the reason that no part was accepted.
-type Parts<R> = Result<Vec<Answer<R>>, SubmitError>;
+type Parts = Result<Vec<Answer>, SubmitError>;
 
 /// A request from a handle to the driver.
-pub(crate) enum Request<S: StateMachine> {
-    Submit { bytes: Vec<u8>, reply: Reply<S> },
-    SubmitLarge { bytes: Vec<u8>, order: Order, reply: oneshot::Sender<Parts<S::Reply>> },
-    Query { is_local: bool, run: QueryFn<S> },
+pub(crate) enum Request {
+    Submit { bytes: Vec<u8>, reply: Reply },
+    SubmitLarge { bytes: Vec<u8>, order: Order, reply: oneshot::Sender<Parts> },
+    Query { is_local: bool, run: QueryFn },
     Barrier(BarrierReply),
     Reader { height: u64, reply: ReaderReply },
     Blocks { after: u64, reply: oneshot::Sender<Vec<Arc<Block>>> },
-    Commands { subscriber: Subscriber<S::Reply>, reply: oneshot::Sender<Result<u64, SubmitError>> },
+    Commands { subscriber: Subscriber, reply: oneshot::Sender<Result<u64, SubmitError>> },
     Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
     ProveRow { key: Vec<u8>, reply: RowReply },
     Headers { after: u64, reply: oneshot::Sender<Result<Vec<Header>, SubmitError>> },
@@ -63,7 +62,7 @@ pub(crate) enum Request<S: StateMachine> {
     Shutdown(oneshot::Sender<()>),
 }
 
-impl<S: StateMachine> std::fmt::Debug for Request<S> {
+impl std::fmt::Debug for Request {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Submit { .. } => "Submit",
@@ -93,14 +92,14 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Handles a request and those already queued behind it. Requests that arrive meanwhile wait
     /// for the next call, so that busy callers can't keep the member from voting. Stops at a
     /// request to shut down, and returns its reply channel.
     pub(super) fn on_requests(
         &mut self,
-        first: Request<S>,
-        queue: &mut mpsc::Receiver<Request<S>>,
+        first: Request,
+        queue: &mut mpsc::Receiver<Request>,
     ) -> Option<oneshot::Sender<()>> {
         let queued = (0..queue.len()).map_while(|_| queue.try_recv().ok());
         let expires = self.expiry();
@@ -114,7 +113,7 @@ impl<S: StateMachine> Driver<S> {
         None
     }
 
-    fn on_request(&mut self, request: Request<S>, expires: u64) {
+    fn on_request(&mut self, request: Request, expires: u64) {
         let unreadable = |error: OpenError| SubmitError::Read { reason: error.to_string() };
         match request {
             Request::Submit { bytes, reply } => self.on_submit(&bytes, reply, expires),
@@ -202,7 +201,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     /// Adds all parts of a large command to the pool, or none.
-    fn submit_large(&mut self, bytes: &[u8], order: Order) -> Parts<S::Reply> {
+    fn submit_large(&mut self, bytes: &[u8], order: Order) -> Parts {
         self.execution.check_len(bytes.len())?;
         self.check_health()?;
         self.execution.check(bytes)?;
@@ -218,7 +217,7 @@ impl<S: StateMachine> Driver<S> {
         Ok(parts.iter().map(submit).collect())
     }
 
-    fn on_submit(&mut self, bytes: &[u8], reply: Reply<S>, expires: u64) {
+    fn on_submit(&mut self, bytes: &[u8], reply: Reply, expires: u64) {
         match self.check(bytes) {
             Ok(()) => self.pool.submit(bytes, reply, expires, Order::Kept),
             // The submitter may have dropped the receiver.

@@ -8,7 +8,6 @@ use super::Driver;
 use crate::{
     comparison::proto::{Concern, TrustedTime},
     env::wall,
-    execution::machine::StateMachine,
 };
 
 /// The interval at which the trusted time is stored, in milliseconds.
@@ -30,7 +29,7 @@ impl Timekeeper {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Returns the time for new blocks and for expiry, in milliseconds since 1970. It is no earlier
     /// than the latest block's.
     pub(super) fn time(&self) -> u64 {

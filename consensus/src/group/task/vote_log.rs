@@ -14,7 +14,6 @@ use tokio_util::bytes::Bytes;
 use super::{Driver, admission::AdmitReply};
 use crate::{
     env::now,
-    execution::machine::StateMachine,
     simplex::proto::{replica::To, uncommitted::Uncommitted},
     storage::log_file::LogFile,
 };
@@ -58,7 +57,7 @@ impl VoteLog {
     }
 }
 
-impl<S: StateMachine> Driver<S> {
+impl Driver {
     /// Sends a message once all records before it are synced.
     pub(super) fn send_logged(&mut self, to: To, bytes: Bytes) {
         self.when_logged(Held::Send(to, bytes));

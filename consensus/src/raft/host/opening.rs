@@ -13,10 +13,10 @@ use super::Host;
 use crate::{
     env::{random_nonce, random_number},
     error::SubmitError,
+    execution::erased::Machine,
     raft::{
         concerns::Concern,
         error::OpenError,
-        executor::Machine,
         handle::Options,
         inquiry::{Answer, Question},
         proto::{Base, HardState, Log, LogId, ReplicaId, Stored, Write},
@@ -63,7 +63,7 @@ pub(crate) enum Admin {
 }
 
 pub(crate) type Notify = oneshot::Sender<Result<(), OpenError>>;
-type Opener = (Arc<dyn Machine>, Options, oneshot::Sender<Result<Opened, OpenError>>);
+type Opener = (Arc<dyn Machine + Sync>, Options, oneshot::Sender<Result<Opened, OpenError>>);
 
 /// The parts of an open group that a handle needs.
 #[derive(Clone, Debug)]
@@ -292,7 +292,7 @@ impl Host {
     fn start(
         &mut self,
         slot: Slot,
-        machine: Arc<dyn Machine>,
+        machine: Arc<dyn Machine + Sync>,
         options: Options,
     ) -> Result<Opened, OpenError> {
         let (group, storage) = (self.closed_group(slot)?, self.io.storage.clone());

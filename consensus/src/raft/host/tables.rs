@@ -95,7 +95,7 @@ impl Host {
             let mut cursor = Some(Vec::new());
             while let Some(after) = cursor {
                 let storage = storage.clone();
-                let purged = tokio::task::spawn_blocking(move || storage.purge(table, &after));
+                let purged = aether_task::spawn_blocking(move || storage.purge(table, &after));
                 cursor = purged.await.ok().and_then(Result::ok).flatten();
             }
             Done::Purged
