@@ -42,13 +42,13 @@ else
 fi
 
 failed=()
-skipped=()
+omitted=()
 for test in "${linters[@]}" "${chosen[@]}"; do
     read -r script argument <<<"$test"
     "$tests/$script.sh" ${argument:+"$argument"} || case $? in
-        77) skipped+=("$script") ;;
+        77) omitted+=("$script") ;;
         *) failed+=("$script") ;;
     esac
 done
 ((${#failed[@]} == 0)) || fail "failed: ${failed[*]}"
-((${#skipped[@]} == 0)) || { echo "skipped: ${skipped[*]}" >&2; exit 77; }
+((${#omitted[@]} == 0)) || { echo "omitted: ${omitted[*]}" >&2; exit 77; }

@@ -17,7 +17,10 @@
 # with an `aether` and a `site` that are built already.
 set -euo pipefail
 for program in pebble pebble-challtestsrv curl openssl python3; do
-    command -v "$program" >/dev/null || { echo "ACME not tested: $program is needed" >&2; exit 77; }
+    command -v "$program" >/dev/null || {
+        "$(dirname "$0")/../../../testnet/checks/omit.sh" judges/acme "$program is needed"
+        exit 77
+    }
 done
 (($#)) || set -- challenges ten example
 built=$("$(dirname "$0")/../../../testnet/built.sh" -p aether-node -p aether-examples \

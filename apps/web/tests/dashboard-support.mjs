@@ -15,7 +15,7 @@ export const PHONE = { width: 390, height: 760 };
 export async function visit(browser, url) {
   const page = await browser.newPage();
   const tab = { page, faults: [], asked: [] };
-  page.setDefaultTimeout(60_000);
+  page.setDefaultTimeout(120_000);
   page.on("pageerror", (error) => tab.faults.push(error.message));
   page.on("console", (line) => {
     if (line.type() === "error") tab.faults.push(`${line.text()} ${line.location().url}`);

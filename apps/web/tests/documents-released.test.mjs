@@ -15,11 +15,12 @@ import { flushDocument } from "../dist/documents.js";
 import { memoryStorage } from "../dist/index.js";
 import { watchEditors } from "./documents-editors.mjs";
 import { OlderNode, openNotes, startSpace, startWire } from "./documents-support.mjs";
-import { eventually, folder, root } from "./support.mjs";
+import { eventually, folder, omit, root } from "./support.mjs";
 
 const RELEASE = "585bb696";
 const archive = spawnSync("git", ["archive", `${RELEASE}:apps/web/src`], { cwd: root });
 const skip = archive.status !== 0 && `this clone lacks the commit ${RELEASE}`;
+if (skip) omit("web/released", skip);
 
 async function importReleased() {
   const resolveDir = folder();

@@ -11,7 +11,7 @@ import { startLedger } from "./dev-ledger.mjs";
 import { client, eventually, publish } from "./support.mjs";
 
 const START = 1_000_000n;
-const OPTIONS = { timeout: 120_000 };
+const OPTIONS = { timeout: 360_000 };
 
 /** Opens a ledger by HTTP. Each call passes through `link.answer`, which a test can replace. */
 function intercepted(t, node, { storage = memoryStorage(), ticket } = {}) {

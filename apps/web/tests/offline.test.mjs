@@ -7,7 +7,7 @@ import { test } from "node:test";
 
 import { backUp } from "./documents-support.mjs";
 import { BROWSERS, PIXEL, eventually, launch, open, publish, startNode } from "./support.mjs";
-import { untilKept, untilShown, whileSilent } from "./support.mjs";
+import { omit, untilKept, untilShown, whileSilent } from "./support.mjs";
 
 const APP = {
   "index.html": '<!doctype html><body><script type="module" src="/app.js"></script>',
@@ -107,7 +107,9 @@ for (const name of process.env.AETHER_ALL_BROWSERS ? BROWSERS : ["chromium"]) {
       await eventually(() => page.evaluate("window.hasNoticed === true"));
     });
 
-    await t.test("a full storage says so", { skip: name !== "chromium" }, async () => {
+    const skip = name !== "chromium" && "only Chromium can be given a smaller quota";
+    if (skip) omit("web/firefox-quota", skip);
+    await t.test("a full storage says so", { skip }, async () => {
       const full = await browser.newPage();
       const tools = await full.createCDPSession();
       await tools.send("Storage.overrideQuotaForOrigin", { origin: node.url("a"), quotaSize: 1e5 });

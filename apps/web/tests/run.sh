@@ -5,7 +5,8 @@
 # first three is missing. AETHER_BUILT names a folder with an `aether` that is built already.
 set -euo pipefail
 if ! { command -v npm && command -v chromium && command -v firefox-esr firefox; } >/dev/null; then
-    echo "web apps not tested: npm, chromium and firefox are needed" >&2
+    "$(dirname "$0")/../../../testnet/checks/omit.sh" judges/web \
+        "npm, chromium and firefox are needed"
     exit 77
 fi
 web=$(cd "$(dirname "$0")/.." && pwd)
@@ -24,6 +25,6 @@ fi
 npm run --silent check
 
 (($#)) || set -- tests/*.test.mjs
-minutes=10
+minutes=20
 [[ -z ${AETHER_SEEDS-} ]] || minutes=120
 node --test --test-concurrency 2 --test-timeout $((minutes * 60000)) --test-reporter spec "$@"

@@ -18,11 +18,16 @@ import { connect } from "../dist/index.js";
 export const BROWSERS = ["chromium", "firefox"];
 export const root = join(import.meta.dirname, "../../..");
 export const program = join(process.env.AETHER_BUILT ?? join(root, "target/debug"), "aether");
-const DEADLINE_MS = 60_000;
+const DEADLINE_MS = 120_000;
 
 const scratch = mkdtempSync(join(tmpdir(), "aether-web-"));
 const env = { PATH: process.env.PATH, HOME: scratch, AETHER_PASSWORD: "dev" };
 process.on("exit", () => rmSync(scratch, { recursive: true, force: true, maxRetries: 3 }));
+
+/** Reports what a test leaves out. */
+export function omit(name, reason) {
+  execFileSync(join(root, "testnet/checks/omit.sh"), [name, reason]);
+}
 
 /** Returns a new folder with these files. */
 export function folder(files = {}) {

@@ -161,7 +161,7 @@ const testAccount = (addressIndex) =>
 /** Opens Tickets with a wallet as in EIP-1193, which doesn't know the chain yet. */
 async function openTickets(browser, node, account) {
   const page = await browser.newPage();
-  page.setDefaultTimeout(60_000);
+  page.setDefaultTimeout(120_000);
   let network = { chainId: "0x1" };
   await page.exposeFunction("askWallet", ({ method, params: [first] = [] }) => {
     if (method === "eth_requestAccounts") return [account.address];

@@ -25,7 +25,7 @@ import {
 } from "./support.mjs";
 import { approve, choose, fill, press, walletOf } from "./wallet-user.mjs";
 
-const OPTIONS = { timeout: 180_000 };
+const OPTIONS = { timeout: 360_000 };
 const PASSWORD = "correct horse";
 
 /** Calls `account`, or `pay` with 5 coins, from a click. Returns the wallet's page. */

@@ -9,7 +9,8 @@ set -eu
 
 suitable='const [a, b] = process.versions.node.split("."); process.exit(a > 20 || (a == 20 && b >= 19) ? 0 : 1)'
 if ! command -v npm >/dev/null || ! node -e "$suitable" 2>/dev/null; then
-    echo "interop skipped: Node.js 20.19 or later with npm is needed" >&2
+    "$(dirname "$0")/../../../testnet/checks/omit.sh" judges/interop \
+        "Node.js 20.19 or later with npm is needed"
     exit 77
 fi
 

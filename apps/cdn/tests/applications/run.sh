@@ -31,7 +31,7 @@ all)
 esac
 
 missing() {
-    echo "applications not tested: $* needed" >&2
+    "$root/testnet/checks/omit.sh" judges/applications "$* needed"
     exit 77
 }
 
@@ -82,7 +82,6 @@ PATH=$cache/venv/bin:$cache/gitea/bin:$here/node_modules/.bin:$PATH
 ruff check --quiet --no-cache servers
 ruff format --check --quiet --no-cache servers
 prettier --check --log-level warn ./*.mjs {actions,servers}/*.mjs
-if command -v shellcheck >/dev/null; then shellcheck --external-sources run.sh; fi
 
 isolate
 unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY

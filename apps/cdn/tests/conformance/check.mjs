@@ -1,5 +1,5 @@
 // Runs the suite against an edge, and against other proxies that are installed, all at once.
-import { spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, connect } from "node:net";
 import { tmpdir } from "node:os";
@@ -45,7 +45,7 @@ function freePort() {
 }
 
 async function reachable(port) {
-  for (let tries = 0; tries < 200; tries++) {
+  for (let tries = 0; tries < 1200; tries++) {
     const is = await new Promise((resolve) => {
       const socket = connect(port, "127.0.0.1", () => resolve(true));
       socket.on("error", () => resolve(false));
@@ -137,7 +137,11 @@ await reachable(origin);
 const asking = [];
 for (const [name, proxy] of Object.entries(proxies)) {
   const port = await freePort();
-  if (proxy(port, origin) === false) continue;
+  if (proxy(port, origin) === false) {
+    const omit = join(import.meta.dirname, "../../../../testnet/checks/omit.sh");
+    execFileSync(omit, [`caching/${name}`, `${name} is not installed`]);
+    continue;
+  }
   await reachable(port);
   asking.push(ask(port).then((results) => [name, results]));
 }

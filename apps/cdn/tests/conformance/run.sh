@@ -8,9 +8,10 @@
 # already.
 set -eu
 if ! command -v npm >/dev/null; then
-    echo "conformance not tested: npm is needed" >&2
+    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/caching "npm is needed"
     exit 77
 fi
+PATH=$PATH:/usr/sbin
 here=$(dirname "$0")
 built=$("$here/../../../../testnet/built.sh" -p aether-node)
 cd "$here"

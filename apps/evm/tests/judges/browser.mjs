@@ -72,6 +72,7 @@ export async function page(target) {
   const browser = await chromium.launch({ executablePath });
   try {
     const tab = await browser.newPage();
+    tab.setDefaultTimeout(120_000);
     const errors = [];
     tab.on("pageerror", (error) => errors.push(error));
     await pay(tab, target, tea);

@@ -1,6 +1,7 @@
 // Runs judges against a consortium: judges.mjs AETHER SOURCE-TREE [--balanced] [all | JUDGE...]
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { anvil } from "./anvil.mjs";
@@ -22,8 +23,11 @@ const isAll = asked.includes("all");
 // The comparison with anvil needs a chain that nobody has used.
 const once = { sources, anvil, commands, tls, hang, endpoint, simulate, dev };
 const repeated = { forge, hardhat, viem, ethers, web3py, ponder, uniswap, safe, page };
+const omit = (name, reason) => execFileSync(`${root}/testnet/checks/omit.sh`, [name, reason]);
+if (!process.env.EXECUTION_APIS)
+  omit("evm/schemas", "EXECUTION_APIS names no clone of ethereum/execution-apis");
 if (parseInt(process.versions.node) < 22) {
-  console.log("hardhat: skipped, Node.js 22 is needed");
+  omit("evm/hardhat", "Node.js 22 is needed, or micromamba to install it");
   delete repeated.hardhat;
 }
 const judges = { ...once, ...repeated };

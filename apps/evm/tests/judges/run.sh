@@ -9,7 +9,7 @@
 #                     validators and two followers 25 ms apart, one with a wrong clock (by faketime)
 #
 # Needs Node.js 20 with npm, Python 3 with venv, `chromium`, `openssl` and cargo. Hardhat needs
-# Node.js 22, or micromamba to install it, and is skipped without. Exits with 0 on success, and with
+# Node.js 22, or micromamba to install it, and is omitted without. Exits with 0 on success, and with
 # 77 if a prerequisite is missing. All traffic is on loopback, except for installation. AETHER_BUILT
 # names a folder with an `aether` that is built already, JUDGES_CACHE one in which the judges stay.
 # With a clone of ethereum/execution-apis in EXECUTION_APIS, answers are checked against its schemas.
@@ -18,7 +18,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../../../../testnet/compat/common.sh"
 
 if ! command -v npm >/dev/null || ! command -v chromium >/dev/null; then
-    echo "judges not run: npm and chromium are needed" >&2
+    "$root/testnet/checks/omit.sh" judges/evm "npm and chromium are needed"
     exit 77
 fi
 aether=$("$root/testnet/built.sh" -p aether-node)/aether

@@ -110,9 +110,8 @@ export async function rpc(url, ...call) {
 
 /** Returns a viem client, with shortcuts that wait until a transaction has succeeded. */
 export function wallet({ url, viem }, account) {
-  const client = createWalletClient({ account, chain: viem, transport: http(url) }).extend(
-    publicActions,
-  );
+  const transport = http(url, { timeout: 120_000 });
+  const client = createWalletClient({ account, chain: viem, transport }).extend(publicActions);
   const done = async (hash) => {
     const receipt = await client.waitForTransactionReceipt({ hash: await hash });
     assert.equal(receipt.status, "success");

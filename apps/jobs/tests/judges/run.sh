@@ -29,7 +29,7 @@ for judge; do
 done
 # mrjob imports distutils, which Python 3.12 has removed.
 if ! python3.11 -c 'import ensurepip' 2>/dev/null; then
-    echo "judges not run: Python 3.11 with venv is needed" >&2
+    "$root/testnet/checks/omit.sh" judges/jobs "Python 3.11 with venv is needed"
     exit 77
 fi
 
@@ -48,7 +48,6 @@ ruff check --quiet --no-cache "$here" "${peers[@]}"
 ruff format --check --quiet --no-cache --line-length 100 "$here" "${peers[@]}"
 # The benchmarks' peers are too large to install here, so their libraries count as untyped.
 mypy --strict --ignore-missing-imports --no-error-summary "${peers[@]}"
-if command -v shellcheck >/dev/null; then shellcheck --external-sources "$here"/*.sh; fi
 
 for judge; do
     began=$SECONDS

@@ -6,7 +6,7 @@
 #   run.sh JUDGE...   some of them
 #
 # Needs Debian with curl, jq and openssl, Python 3.11 or later with venv, npm, and cargo. The judges
-# from conda-forge are skipped without micromamba. Exits with 0 on success, and with 77 if a
+# from conda-forge are omitted without micromamba. Exits with 0 on success, and with 77 if a
 # prerequisite is missing. All traffic is on loopback, except for installation.
 #
 # AETHER_BUILT names a folder with an `aether` that is built already. JUDGES_CACHE names a folder,
@@ -36,7 +36,7 @@ all) set -- "${quick[@]}" "${services[@]}" "${slow[@]}" ;;
 esac
 
 missing() {
-    echo "judges not run: $1 is needed" >&2
+    "$root/testnet/checks/omit.sh" judges/kv "$1 is needed"
     exit 77
 }
 
@@ -46,13 +46,13 @@ for judge; do
     [[ -n $judge && -v needs[$judge] ]] ||
         fail "unknown judge '$judge': choose from ${quick[*]} ${services[*]} ${slow[*]}, or all"
     if [[ -v conda[$judge] ]] && ! command -v micromamba >/dev/null; then
-        echo "$judge: skipped, micromamba is needed"
+        "$root/testnet/checks/omit.sh" "kv/$judge" "micromamba is needed"
         continue
     fi
     for package in ${needs[$judge]}; do packages[$package]=1; done
     if [[ " ${services[*]} " == *" $judge "* ]]; then together+=("$judge"); else alone+=("$judge"); fi
 done
-((${#alone[@]} + ${#together[@]})) || exit 77
+((${#alone[@]} + ${#together[@]})) || missing micromamba
 for tool in apt-get curl jq openssl ${packages[npm]:+npm} ${packages[crate]:+cargo}; do
     command -v "$tool" >/dev/null || missing "$tool"
 done

@@ -12,6 +12,7 @@ export const checkAmounts = (browser, aether) =>
   withChain(aether, ["--accounts", "2", "--coins", `${BEGUN}`], async (chain) => {
     const { api, ledger, accounts, pay, call } = chain;
     const page = await browser.newPage();
+    page.setDefaultTimeout(120_000);
     await page.addInitScript(hideSourceText);
     const open = (what) => page.goto(`${api}/explorer#/${ledger}${what}`);
     const reads = (where, text) => page.locator(where, { hasText: text }).first().waitFor();

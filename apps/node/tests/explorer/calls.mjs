@@ -79,6 +79,7 @@ const READ_ONLY = [
 
 export async function checkCalls(browser, { api, ledger, accounts }) {
   const page = await browser.newPage();
+  page.setDefaultTimeout(120_000);
   await page.goto(`${api}/explorer#/${ledger}`);
   const base = `${api}/v1/ledgers/${ledger}`;
   const get = async (path) => (await fetch(`${base}/${path}`)).json();

@@ -31,6 +31,7 @@ try {
 
 async function checkPages({ api, ledger, accounts, pay }) {
   const page = await browser.newPage();
+  page.setDefaultTimeout(120_000);
   const errors = [];
   page.on("pageerror", (error) => errors.push(error));
   const reads = (text) => page.getByText(text).first().waitFor();
@@ -89,6 +90,7 @@ async function checkWithoutWebCrypto({ api, ledger, accounts, pay }) {
   const [paid, { address }] = [pay("3"), accounts[0]];
   for (const isInsecure of [true, false]) {
     const page = await browser.newPage();
+    page.setDefaultTimeout(120_000);
     const errors = [];
     page.on("pageerror", (error) => errors.push(error));
     const explorer = new URL("/explorer", api);

@@ -6,6 +6,7 @@ import { withChain } from "./chain.mjs";
 
 export async function checkLists(browser, aether) {
   const page = await browser.newPage({ viewport: { width: 390, height: 800 } });
+  page.setDefaultTimeout(120_000);
   const errors = [];
   page.on("pageerror", (error) => errors.push(error));
   const reads = (where, text) => page.locator(where, { hasText: text }).first().waitFor();

@@ -7,7 +7,8 @@
 # `aether`.
 set -eu
 if ! command -v npm >/dev/null || ! command -v chromium >/dev/null; then
-    echo "explorer not tested: npm and chromium are needed" >&2
+    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/explorer \
+        "npm and chromium are needed"
     exit 77
 fi
 here=$(dirname "$0")

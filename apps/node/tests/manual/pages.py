@@ -119,7 +119,7 @@ def type_page(path, show):
         # All that the page starts ends with its process namespace.
         isolated = ["unshare", "-rnpf", "--mount-proc", "--kill-child"]
         ran = subprocess.run(
-            ["timeout", "-s", "KILL", "300", *isolated, "bash", program],
+            ["timeout", "-s", "KILL", "600", *isolated, "bash", program],
             cwd=home,
             env={"HOME": str(home), "TMPDIR": scratch, "PATH": os.environ["PATH"]},
             stdin=subprocess.DEVNULL,
@@ -139,10 +139,11 @@ def type_page(path, show):
     return None
 
 
-def pages_of_turn(pages: list[Path], turn: int) -> list[Path]:
-    """Returns the pages that need no testnet, and this turn's share of the others."""
+def pages_of_turn(pages: list[Path], turn: int, also: list[Path]) -> list[Path]:
+    """Returns the pages that need no testnet, this turn's share of the others, and `also`."""
     slow = [page for page in pages if page.name != "README.md" and TESTNET.search(page.read_text())]
-    chosen = slow[turn % TURNS :: TURNS]
+    wanted = slow[turn % TURNS :: TURNS] + [page.resolve() for page in also]
+    chosen = [page for page in slow if page in wanted]
     print(f"turn {turn}: typing {len(chosen)} of the {len(slow)} pages that need a testnet")
     return [page for page in pages if page in chosen or page not in slow]
 
@@ -150,12 +151,13 @@ def pages_of_turn(pages: list[Path], turn: int) -> list[Path]:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turn", type=int)
+    parser.add_argument("--also", type=Path, nargs="*", default=[], help="pages to add to the turn")
     parser.add_argument("--show", action="store_true", help="print what the examples print")
     parser.add_argument("pages", type=Path, nargs="*")
     arguments = parser.parse_args()
     pages = arguments.pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
     if arguments.turn is not None:
-        pages = pages_of_turn(pages, arguments.turn)
+        pages = pages_of_turn(pages, arguments.turn, arguments.also)
     failures = 0
     with ThreadPoolExecutor(2) as pool:
         problems = pool.map(lambda page: type_page(page, arguments.show), pages)

@@ -2,7 +2,7 @@
 # Types the examples of the README and docs/ against a testnet: run.sh [--turn N] [--show] [PAGE...]
 #
 # Starting a testnet is most of a page's time. With --turn, the README and the pages that need none
-# are typed, and every eighth of the others.
+# are typed, and every eighth of the others. `--also PAGE...` adds pages to the turn.
 #
 # Needs Python 3.11 with venv, npm, curl, jq, etcdctl, openssl, iproute2 and user namespaces; exits
 # with 77 if the last are missing. The examples use the default ports, so each page has a network of
@@ -10,7 +10,8 @@
 # AETHER_BUILT names a folder with an `aether` that is built already.
 set -euo pipefail
 if ! unshare -rnpf --mount-proc true 2>/dev/null; then
-    echo "manual not typed: unshare is needed, and to be allowed to use it" >&2
+    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/manual \
+        "unshare is needed, and to be allowed to use it"
     exit 77
 fi
 here=$(cd "$(dirname "$0")" && pwd)

@@ -7,7 +7,7 @@
 here=$(cd "$(dirname "$0")" && pwd)
 for tool in promtool prometheus curl jq; do
     if ! command -v "$tool" >/dev/null; then
-        echo "monitoring not tested: $tool is needed" >&2
+        "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/monitoring "$tool is needed"
         exit 77
     fi
 done
@@ -17,7 +17,6 @@ aether=$("$root/testnet/built.sh" -p aether-node)/aether
 deploy=$root/deploy/monitoring
 isolate
 
-if command -v shellcheck >/dev/null; then shellcheck --external-sources "$here/run.sh"; fi
 promtool check config "$deploy/prometheus.yml"
 promtool check rules "$deploy/alerts.yml"
 promtool test rules "$here/alerts.test.yml"

@@ -9,7 +9,8 @@ set -euo pipefail
 
 if ! command -v age >/dev/null ||
     ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))'; then
-    echo "private spaces not tested: age, and Python 3.11 with venv, are needed" >&2
+    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/private \
+        "age, and Python 3.11 with venv, are needed"
     exit 77
 fi
 here=$(dirname "$0")

@@ -34,7 +34,7 @@ all) set -- core recorded use crash python rust ;;
 esac
 
 missing() {
-    echo "judges not run: $1 is needed" >&2
+    "$root/testnet/checks/omit.sh" judges/queue "$1 is needed"
     exit 77
 }
 
@@ -63,7 +63,6 @@ isolate
 export JUDGED NODE_PATH=$cache/npm/node_modules PYTHONPYCACHEPREFIX=$scratch/bytecode
 PATH=$cache/venv/bin:$cache/beanstalkd/usr/bin:$PATH
 (cd "$here" && ruff check --quiet --no-cache && ruff format --check --quiet --no-cache)
-if command -v shellcheck >/dev/null; then shellcheck --external-sources "$here"/*.sh; fi
 
 judge_core() {
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=server \
