@@ -19,7 +19,7 @@ jobs:
           - { system: macos, arch: arm64 }
           - { system: windows, arch: amd64 }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag is the workspace's version
@@ -31,7 +31,7 @@ jobs:
           sudo apt-get update -qq
           sudo apt-get install -qq -y gcc-mingw-w64-x86-64-win32 nasm
       - run: deploy/build.sh --system ${{ matrix.system }} --arch ${{ matrix.arch }} program
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: program-${{ matrix.system }}-${{ matrix.arch }}
           path: target/packages/aether-*
@@ -44,13 +44,13 @@ jobs:
     env:
       AETHER_PACKAGES: target/packages
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: program-*
           merge-multiple: true
@@ -74,7 +74,7 @@ jobs:
           deploy/tests/npm.sh
           deploy/tests/windows.sh
           deploy/tests/macos.sh
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: target/packages
@@ -94,14 +94,14 @@ jobs:
           - { runner: windows-2025, npm: win32-x64 }
     # The tours run in the runner's own shell, which on Windows is PowerShell.
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
           path: packages
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 22
       - name: Unpack the tarball
@@ -137,7 +137,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
       - name: Draft the release, for a maintainer to publish
