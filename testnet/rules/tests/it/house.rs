@@ -35,6 +35,7 @@ fn rank(folder: &str) -> Option<usize> {
         Some(("apps", "jobs")) => Some(LAYERS.len() + 1),
         // These crates are shared by the applications and don't depend on the mesh.
         Some(("apps", "listener" | "process" | "tables")) => Some(0),
+        Some(("mesh", "task")) => Some(0),
         // A ledger's client stands on the light client alone.
         Some(("apps", "ledger/client")) => Some(2),
         Some(("apps", _)) => Some(LAYERS.len()),
@@ -72,6 +73,8 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
             let outer =
                 from.starts_with("apps/") || from.starts_with("testnet/") || from == "examples";
             let allowed = match to.as_str() {
+                // This turns on features for a package's own tests.
+                _ if to == from => develops,
                 _ if tool => outer && rank(&to) <= Some(height),
                 // Embedders must not get the shared features.
                 "testnet/features" | "testnet/features/external" => {
@@ -79,6 +82,9 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
                 }
                 // Any package may use these in its tests.
                 "testnet/checks" | "testnet/sim" => develops || from.starts_with("testnet/"),
+                "testnet/chaos" => from == "testnet/lab",
+                // A test from outside shares no mistake with the program.
+                _ if from == "testnet/chaos" => false,
                 _ if from == "testnet/sim" => to == "mesh/core",
                 _ => rank(&to) < Some(height),
             };
@@ -166,6 +172,7 @@ fn own_versions(manifest: &str) -> Vec<String> {
                 table.get(kind).and_then(toml::Value::as_table).into_iter().flatten();
             let own = dependencies.filter(|(_, dependency)| {
                 dependency.get("workspace").and_then(toml::Value::as_bool) != Some(true)
+                    && dependency.get("path").and_then(toml::Value::as_str) != Some(".")
             });
             wrong.extend(own.map(|(name, _)| name.clone()));
         }
