@@ -219,6 +219,11 @@ impl Client {
         self.http.get(format!("{}{path}", self.base))
     }
 
+    #[doc(hidden)]
+    pub fn post(&self, path: &str) -> RequestBuilder {
+        self.http.post(format!("{}{path}", self.base))
+    }
+
     /// Builds a route's URL. Each part is one path segment and arrives unchanged: characters that a
     /// URL parser would strip, such as tabs, are encoded first.
     #[doc(hidden)]
@@ -357,68 +362,5 @@ impl Client {
 
     pub(crate) fn foreign(&self, detail: String) -> ClientError {
         ClientError::Foreign { url: self.base.clone(), detail }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-    use super::*;
-
-    #[test]
-    fn urls_are_checked() {
-        assert_eq!(Client::new("http://127.0.0.1:7070/").unwrap().url(), "http://127.0.0.1:7070");
-        for wrong in ["127.0.0.1:7070", "ftp://127.0.0.1", "http://", "", "file:///etc"] {
-            assert!(matches!(Client::new(wrong), Err(ClientError::Url { .. })), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn any_text_is_one_segment_and_arrives_as_it_is() {
-        let client = Client::new("http://127.0.0.1:1/below/").unwrap();
-        for c in (0..0x2000).chain([0xfeff, 0x1f600]).filter_map(char::from_u32) {
-            for name in [format!("a{c}b"), format!("{c}x"), format!("x{c}")] {
-                let url = client.path(["v1", &name, "end"]).unwrap();
-                let found = url.path().strip_prefix("/below/v1/").unwrap();
-                let found = found.strip_suffix("/end").unwrap();
-                assert!(!found.contains('/'));
-                let found = percent_encoding::percent_decode_str(found).decode_utf8().unwrap();
-                assert_eq!(found, name);
-            }
-        }
-        for step in [".", ".."] {
-            assert!(matches!(client.path(["v1", step]), Err(ClientError::Name { .. })));
-        }
-    }
-
-    #[tokio::test]
-    async fn a_connection_that_the_node_is_about_to_close_is_not_reused() {
-        let node = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = Client::new(&format!("http://{}", node.local_addr().unwrap())).unwrap();
-        let answer_new_connection = async || {
-            let (mut connection, _) = node.accept().await.unwrap();
-            connection.read_u8().await.unwrap();
-            connection.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
-            connection
-        };
-        let request = async || client.get("/").timeout(TIMEOUT).send().await.unwrap();
-        let _kept_open = tokio::join!(answer_new_connection(), request());
-        tokio::time::sleep(Duration::from_secs(8)).await;
-        let (_, response) = tokio::join!(answer_new_connection(), request());
-        assert_eq!(response.status(), 204);
-    }
-
-    #[tokio::test]
-    async fn empty_and_overlong_keys_are_refused_before_they_are_sent() {
-        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let client = Client::new(&format!("http://{}", silent.local_addr().unwrap())).unwrap();
-        let empty = client.put_in_store("default", "", Vec::new()).await;
-        assert!(matches!(empty, Err(ClientError::EmptyName)), "{empty:?}");
-        let slashes = "/".repeat(30_000);
-        let in_path = client.store_value("default", &slashes).await;
-        assert!(matches!(in_path, Err(ClientError::TooLong { bytes: 90_000.. })), "{in_path:?}");
-        let in_query = client.map_page("space", "map", &slashes, None, 1).await;
-        assert!(matches!(in_query, Err(ClientError::TooLong { .. })), "{in_query:?}");
     }
 }

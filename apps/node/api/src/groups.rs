@@ -340,24 +340,3 @@ impl From<&Motion> for GroupMotion {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn to_remove_is_not_to_put_null() {
-        let read = |text: Value| serde_json::from_value::<GroupSwap>(text).unwrap();
-        let expected = GroupExpected::Value(Value::Null);
-        let removes = read(json!({ "expected": { "value": null } }));
-        assert_eq!(removes, GroupSwap { expected, value: None });
-        let puts = read(json!({ "expected": "nothing", "value": null }));
-        let expected = GroupExpected::Nothing;
-        assert_eq!(puts, GroupSwap { expected, value: Some(Value::Null) });
-        for swap in [removes, puts] {
-            assert_eq!(read(serde_json::to_value(&swap).unwrap()), swap);
-        }
-    }
-}

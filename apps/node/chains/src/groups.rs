@@ -4,19 +4,19 @@
 
 mod application;
 pub mod cli;
-pub(crate) mod commands;
+pub mod commands;
 pub mod config;
 mod dev;
 mod entry;
 mod error;
 mod founded;
-mod health;
+pub mod health;
 mod manager;
 pub mod marks;
 mod recoverable;
 mod registry;
 mod releases;
-mod routes;
+pub mod routes;
 
 use std::sync::Arc;
 

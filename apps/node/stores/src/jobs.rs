@@ -4,7 +4,7 @@
 //! passes the signed job on, so an API token never becomes a shell.
 
 pub mod cli;
-pub(crate) mod commands;
+pub mod commands;
 pub mod config;
 mod doctor;
 pub mod key;

@@ -2,7 +2,7 @@
 
 pub mod cli;
 pub(crate) mod commands;
-mod csv;
+pub mod csv;
 mod routes;
 
 use std::time::Duration;

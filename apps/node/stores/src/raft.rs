@@ -11,7 +11,7 @@ pub(crate) mod commands;
 pub mod concerns;
 pub mod config;
 mod founded;
-pub(crate) mod health;
+pub mod health;
 mod members;
 pub(crate) mod params;
 mod registry;

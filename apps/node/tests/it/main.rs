@@ -31,6 +31,7 @@ mod metrics;
 mod newcomers;
 mod outages;
 mod overview;
+mod parts;
 mod pmaps;
 mod presence;
 mod queues;

@@ -12,9 +12,9 @@ mod doctor;
 mod edge;
 pub mod folder;
 mod following;
-mod grants;
+pub mod grants;
 mod guests;
-mod link;
+pub mod link;
 mod listener;
 mod origin;
 mod pins;
@@ -23,8 +23,8 @@ mod releases;
 mod rosters;
 mod routes;
 mod sharing;
-mod ticket;
-mod urls;
+pub mod ticket;
+pub mod urls;
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 
@@ -37,10 +37,11 @@ use aether_node_frame::{
     server::{self, Listeners, Routes},
     settings,
 };
+use aether_task::JoinSet;
 use axum::http::StatusCode;
 use data_encoding::HEXLOWER;
 use futures::future::{BoxFuture, FutureExt as _};
-use tokio::{sync::Mutex, task::JoinSet};
+use tokio::sync::Mutex;
 
 pub use self::registry::stored_access;
 use self::{

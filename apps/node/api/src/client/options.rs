@@ -253,39 +253,3 @@ impl TlsFailure {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use aether_mesh::access::{Genesis, Issuer, Role, SecretKey, TokenError, wall_now};
-
-    use super::*;
-
-    #[test]
-    fn tokens_are_read_before_they_are_sent_and_never_shown() {
-        let key = SecretKey::from_bytes([1; 32]);
-        let issuer = Issuer::root(&Genesis::closed("api", [key.public()]).unwrap(), key).unwrap();
-        let now = wall_now();
-        let term = Duration::from_secs(60);
-        let secret = SecretKey::from_bytes([2; 32]);
-        let token = Invite::new(&issuer, secret, Role::Reader, now, now + term, term, Vec::new());
-        let token = token.unwrap().to_text();
-        let folded = format!(" {}\n{}\n", &token[..50], &token[50..]);
-        let options = ClientOptions::default().token(&folded);
-        let headers = options.headers().unwrap();
-        assert_eq!(headers[AUTHORIZATION], format!("Bearer {token}"));
-        assert!(headers[AUTHORIZATION].is_sensitive());
-        let client = crate::client::Client::with("http://127.0.0.1:1", &options).unwrap();
-        for shown in [format!("{options:?}"), format!("{headers:?}"), format!("{client:?}")] {
-            assert!(!shown.contains(&token[..50]) && !shown.contains(&token[50..]), "{shown}");
-        }
-        let torn = ClientOptions::default().token(&token[..60]).headers().unwrap_err();
-        assert!(matches!(torn, ClientError::Token(TokenError::Torn { .. })), "{torn}");
-    }
-
-    #[test]
-    fn files_are_read_only_if_they_matter() {
-        let options = ClientOptions::default().ca("nowhere").identity("nowhere", "nowhere");
-        assert!(options.tls(false).is_ok());
-        assert!(matches!(options.tls(true), Err(ClientError::Tls(_))));
-    }
-}

@@ -89,20 +89,3 @@ impl Parser {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn events_are_whole_however_they_come() {
-        let text =
-            ": comment\n\nevent: message\ndata: {\"ä\":1}\n\ndata:a\r\ndata: b\r\n\r\ndata: cut";
-        for size in 1..=text.len() {
-            let mut parser = Parser::default();
-            text.as_bytes().chunks(size).for_each(|chunk| parser.push(chunk));
-            let data: Vec<_> = parser.ready.into_iter().map(|event| event.data.unwrap()).collect();
-            assert_eq!(data, ["{\"ä\":1}", "a\nb"], "chunks of {size}");
-        }
-    }
-}

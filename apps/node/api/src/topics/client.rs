@@ -87,15 +87,3 @@ impl Client {
         self.path(["v1", "topics", topic, "messages"])
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_topic_is_one_segment() {
-        let client = Client::new("http://127.0.0.1:1").unwrap();
-        let url = client.messages_url("a/b c?d").unwrap();
-        assert_eq!(url.path(), "/v1/topics/a%2Fb%20c%3Fd/messages");
-    }
-}

@@ -91,11 +91,11 @@ pub struct CasCondition {
 /// The position of a finalized command: block height and index within the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    pub(super) height: u64,
-    pub(super) index: u32,
+    pub height: u64,
+    pub index: u32,
 }
 
-fn position(text: &str) -> Result<Position, String> {
+pub fn position(text: &str) -> Result<Position, String> {
     let wrong = |_: String| "expected BLOCK/INDEX as printed by a write, such as 12/0";
     let (height, index) = text.split_once('/').unwrap_or((text, "0"));
     let height = typed::number(height).map_err(wrong)?;
@@ -333,18 +333,4 @@ pub enum Group {
         #[command(flatten)]
         founded: NewGroupArgs,
     },
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_place_is_read_as_it_is_printed() {
-        assert_eq!(position("12/3"), Ok(Position { height: 12, index: 3 }));
-        assert_eq!(position("12"), Ok(Position { height: 12, index: 0 }));
-        for wrong in ["", "/", "a/1", "1/", "1/2/3", "-1/0"] {
-            assert!(position(wrong).unwrap_err().contains("BLOCK/INDEX"), "{wrong}");
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 pub(crate) mod file;
 mod items;
-pub(crate) mod members;
+pub mod members;
 mod recovery;
 pub(crate) mod status;
 pub(crate) mod trust;

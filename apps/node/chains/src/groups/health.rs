@@ -1,6 +1,6 @@
 //! A group's [`Health`] as the report that all readers share.
 
-mod concerns;
+pub mod concerns;
 mod conditions;
 
 use aether_consensus::Health;
@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use super::GroupEntry;
 
 /// The kind reported for registry groups, and for any group whose application is unknown.
-pub(crate) const GROUP: Kind = Kind {
+pub const GROUP: Kind = Kind {
     id: ReplicationKind::Group,
     command: "aether group",
     path: "groups",
@@ -99,7 +99,11 @@ impl GroupEntry {
 }
 
 /// Describes a running group.
-fn describe(subject: Subject<'_>, health: &Health, split: Option<ReplicaConcern>) -> ReplicaHealth {
+pub fn describe(
+    subject: Subject<'_>,
+    health: &Health,
+    split: Option<ReplicaConcern>,
+) -> ReplicaHealth {
     let mut verdict = conditions::verdict(subject, health);
     if let Some(concern) = split {
         // A second recovery would split the group, so joining the first comes before it.
@@ -114,6 +118,3 @@ fn describe(subject: Subject<'_>, health: &Health, split: Option<ReplicaConcern>
         ..subject.report(verdict)
     }
 }
-
-#[cfg(test)]
-mod tests;

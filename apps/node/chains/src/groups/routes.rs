@@ -5,7 +5,7 @@ mod events;
 pub(super) mod items;
 mod members;
 mod recovery;
-mod status;
+pub mod status;
 
 use std::time::Duration;
 

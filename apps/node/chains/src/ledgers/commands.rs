@@ -3,8 +3,8 @@
 mod accounts;
 pub mod dev;
 mod export;
-mod faucet;
-pub(super) mod history;
+pub mod faucet;
+pub mod history;
 mod keys;
 mod lists;
 mod proofs;

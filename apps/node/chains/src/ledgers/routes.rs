@@ -4,7 +4,7 @@ mod blocks;
 mod events;
 mod lists;
 mod proofs;
-mod redemptions;
+pub mod redemptions;
 mod rules;
 mod signing;
 mod staking;

@@ -1,14 +1,14 @@
 //! `aether job`.
 
-mod destination;
+pub mod destination;
 mod download;
 mod follow;
 mod here;
-mod input;
+pub mod input;
 mod link;
 mod named;
 mod progress;
-mod repeat;
+pub mod repeat;
 mod run;
 pub(crate) mod show;
 mod upload;
@@ -124,5 +124,5 @@ async fn unless_signalled<T>(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    tokio::task::spawn_blocking(work).await?
+    aether_task::spawn_blocking(work).await?
 }

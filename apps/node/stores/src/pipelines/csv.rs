@@ -27,7 +27,7 @@ impl<'a> Visitor<'a> for Fields {
 }
 
 /// Writes JSON objects as CSV that is safe in a spreadsheet.
-pub(super) struct Rows {
+pub struct Rows {
     has_header: bool,
     columns: Vec<String>,
     is_terminal: bool,
@@ -35,12 +35,12 @@ pub(super) struct Rows {
 
 impl Rows {
     /// Without `columns`, they are the fields of the first object.
-    pub(super) fn new(columns: &[&str], is_terminal: bool) -> Self {
+    pub fn new(columns: &[&str], is_terminal: bool) -> Self {
         let columns = columns.iter().map(|name| (*name).to_owned()).collect();
         Self { has_header: false, columns, is_terminal }
     }
 
-    pub(super) fn write(&mut self, out: &mut impl Write, message: &str) -> anyhow::Result<()> {
+    pub fn write(&mut self, out: &mut impl Write, message: &str) -> anyhow::Result<()> {
         let mut parser = serde_json::Deserializer::from_str(message);
         let fields = parser.deserialize_map(Fields).and_then(|all| parser.end().map(|()| all));
         let fields = fields.context("it isn't a JSON object: leave out --out-format")?;
@@ -65,24 +65,5 @@ impl Rows {
 
     fn cell(&self, text: &str) -> String {
         if self.is_terminal { sanitize(text) } else { text.to_owned() }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rows_keep_their_digits_and_run_no_formula() {
-        let mut out = Vec::new();
-        let mut rows = Rows::new(&[], false);
-        rows.write(&mut out, r#"{"z":"=1+1","@a":-0.10000000000000000001,"n":null}"#).unwrap();
-        rows.write(&mut out, r#"{"n":[1,2],"z":"a\nb"}"#).unwrap();
-        assert!(
-            rows.write(&mut out, r#"{"other":1}"#).is_err()
-                && rows.write(&mut out, "text").is_err()
-        );
-        let expected = "z,'@a,n\n'=1+1,-0.10000000000000000001,\n\"a\nb\",,\"[1,2]\"\n";
-        assert_eq!(String::from_utf8(out).unwrap(), expected);
     }
 }

@@ -17,16 +17,16 @@ const MAX_REQUEST: Duration = Duration::from_secs(3600);
 #[serde(default, deny_unknown_fields)]
 pub struct RaftSettings {
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]
-    heartbeat: Option<Duration>,
+    pub heartbeat: Option<Duration>,
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]
-    election_timeout: Option<Duration>,
+    pub election_timeout: Option<Duration>,
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]
-    request_timeout: Option<Duration>,
+    pub request_timeout: Option<Duration>,
 }
 
 impl RaftSettings {
     /// Makes these the settings of all groups that a node opens from now on.
-    pub(crate) fn install(self, node: &Node) {
+    pub fn install(self, node: &Node) {
         node.metrics().shared(|_| self);
     }
 
@@ -34,7 +34,7 @@ impl RaftSettings {
         *node.metrics().shared(|_| Self::default())
     }
 
-    fn apply_to(self, options: &mut raft::Options) {
+    pub fn apply_to(self, options: &mut raft::Options) {
         let raft = &mut options.raft;
         raft.heartbeat = self.heartbeat.unwrap_or(raft.heartbeat);
         raft.election = self.election_timeout.unwrap_or(raft.election);
@@ -45,14 +45,14 @@ impl RaftSettings {
 }
 
 /// Returns the options of a node's stores and sharded maps.
-pub(crate) fn store_options(node: &Node) -> aether_kv::Options {
+pub fn store_options(node: &Node) -> aether_kv::Options {
     let mut options = aether_kv::Options::default();
     RaftSettings::of(node).apply_to(&mut options.group);
     options
 }
 
 /// Returns the options of a node's broker.
-pub(crate) fn broker_options(node: &Node) -> aether_queue::Options {
+pub fn broker_options(node: &Node) -> aether_queue::Options {
     let mut options = aether_queue::Options::default();
     RaftSettings::of(node).apply_to(&mut options.group);
     options
@@ -96,24 +96,5 @@ impl Section for RaftSettings {
             election,
             MAX_REQUEST,
         )
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn settings_reach_stores_and_the_broker_and_defaults_change_nothing() {
-        let mut unchanged = aether_kv::Options::default();
-        RaftSettings::default().apply_to(&mut unchanged.group);
-        assert_eq!(unchanged, aether_kv::Options::default());
-
-        let node = Node::spawn(aether_mesh::Preset::Local).await.unwrap();
-        let election_timeout = Some(Duration::from_secs(5));
-        RaftSettings { election_timeout, ..RaftSettings::default() }.install(&node);
-        for group in [store_options(&node).group, broker_options(&node).group] {
-            assert_eq!([group.raft.election, group.timeout], [5, 15].map(Duration::from_secs));
-        }
     }
 }

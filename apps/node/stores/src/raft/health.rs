@@ -49,7 +49,7 @@ fn restored(subject: Subject<'_>) -> Verdict {
 }
 
 /// Puts a group's condition into words, with advice.
-fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> Verdict {
+pub fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> Verdict {
     let all = health.voters().count();
     let up = health.voters().filter(|voter| voter.state.is_up()).count();
     let works = match usize::from(health.target) {
@@ -116,23 +116,5 @@ fn with_usage(subject: Subject<'_>, verdict: Verdict, own: &LocalStatus) -> Verd
         summary: format!("{}; {warning}", verdict.summary),
         advice: Some(verdict.advice.map_or(remedy.clone(), |first| format!("{first}; {remedy}"))),
         concerns: verdict.concerns,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use aether_core::SecretKey;
-    use aether_node_api::replication::kind::Cluster;
-
-    use super::*;
-
-    #[test]
-    fn a_full_disk_is_not_taken_for_an_election() {
-        let Cluster { kind, name } = Cluster::BROKER;
-        let me = SecretKey::from_bytes([1; 32]).public();
-        let subject = Subject { kind, name, me };
-        let advice = |condition| explain(subject, &Health::default(), condition).advice.unwrap();
-        assert!(advice(Condition::DiskFull(me)).starts_with("free up disk space on 12D3"));
-        assert!(advice(Condition::Electing).starts_with("an election"));
     }
 }

@@ -20,9 +20,9 @@ const NAMELESS: [AppResource; 3] = [AppResource::Blobs, AppResource::Spaces, App
 /// A thing that an app can ask for. As text: `KIND:NAME`, or a kind that has no names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) struct Target {
-    pub(super) kind: AppResource,
-    pub(super) name: String,
+pub struct Target {
+    pub kind: AppResource,
+    pub name: String,
 }
 
 impl FromStr for Target {
@@ -72,7 +72,7 @@ impl Target {
 }
 
 /// Checks that one of the grants allows a request to the API.
-pub(super) fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> Result<(), Problem> {
+pub fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> Result<(), Problem> {
     use AppResource::{Chain, Ledger, Pipeline, Service, Space, Topic};
     let closed = || forbidden(format!("{method} {path} is not offered to apps"));
     let writes = method != Method::GET;
@@ -112,51 +112,5 @@ pub(super) fn check(
             "this app is not granted {}: ask for it with `connect({{ wants }})`",
             Target { kind, name: id.to_owned() }
         ))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn grants(write: bool) -> Vec<AppGrant> {
-        let grant = |text: &str| {
-            let Target { kind, name } = text.parse().unwrap();
-            AppGrant { kind, id: name.clone(), name, write, _non_exhaustive: () }
-        };
-        ["space:x", "topic:x", "service:x", "ledger:x", "chain:x", "pipeline:x", "blobs"]
-            .map(grant)
-            .into()
-    }
-
-    #[test]
-    fn no_grant_allows_more_than_its_role_or_another_resource() {
-        let mut allowed = 0;
-        for line in include_str!("../../../tests/golden/routes.txt").lines() {
-            let words: Vec<_> = line.split_whitespace().collect();
-            let allows = |write, id| {
-                let parts = words[1].split('/');
-                let parts: Vec<_> =
-                    parts.map(|part| if part.starts_with('{') { id } else { part }).collect();
-                check_route(&grants(write), &words[0].parse().unwrap(), &parts.join("/")).is_ok()
-            };
-            let reaches_further = ["/ticket", "/copy", "/archive"].map(|end| line.contains(end));
-            assert!(!allows(true, "y") && !allows(true, "x%2Fy"), "{line}");
-            assert!(!allows(false, "x") || words[2] == "reader", "{line}");
-            assert!(!allows(true, "x") || words[2] != "admin", "{line}");
-            assert!(!allows(true, "x") || !reaches_further.contains(&true), "{line}");
-            allowed += usize::from(allows(true, "%78"));
-        }
-        assert!(allowed > 30);
-    }
-
-    #[test]
-    fn targets_round_trip_and_typos_are_refused() {
-        for text in ["blobs", "space:a:b c", "chain:evm"] {
-            assert_eq!(text.parse::<Target>().unwrap().to_string(), text);
-        }
-        for text in ["", "space", "space:", "blobs:x", "spaces:x", "topic:a\nb"] {
-            assert!(text.parse::<Target>().is_err(), "{text}");
-        }
     }
 }

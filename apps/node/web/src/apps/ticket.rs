@@ -16,46 +16,46 @@ const VERSION: u8 = 1;
 const SIGNED: Domain = Domain::new("aether 2026-12 app ticket v1");
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Ticket {
+pub struct Ticket {
     #[cbor(n(0), with = "minicbor::bytes")]
-    pub(super) publisher: [u8; 32],
+    pub publisher: [u8; 32],
     #[n(1)]
-    pub(super) name: String,
+    pub name: String,
     /// The id of the collection of its files.
     #[cbor(n(2), with = "minicbor::bytes")]
-    pub(super) files: [u8; 32],
+    pub files: [u8; 32],
     #[cbor(n(3), with = "minicbor::bytes")]
-    pub(super) mesh: [u8; 32],
+    pub mesh: [u8; 32],
     /// The publisher's addresses.
     #[n(4)]
-    pub(super) seeds: Vec<String>,
+    pub seeds: Vec<String>,
     /// What the publisher has granted the app, by `KIND:NAME`.
     #[n(5)]
-    pub(super) offers: BTreeMap<String, Offer>,
+    pub offers: BTreeMap<String, Offer>,
     /// Its place among the app's releases. An older node's ticket has none.
     #[n(6)]
-    pub(super) number: Option<u64>,
+    pub number: Option<u64>,
     /// The [id](super::link::Series::id) of the link that leads to it.
     #[n(7)]
-    pub(super) series: Option<String>,
+    pub series: Option<String>,
     #[n(8)]
-    pub(super) mesh_name: Option<String>,
+    pub mesh_name: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-pub(super) struct Offer {
+pub struct Offer {
     #[n(0)]
-    pub(super) write: bool,
+    pub write: bool,
     /// The ticket of the space, ledger or chain; empty for other kinds.
     #[n(1)]
-    pub(super) ticket: String,
+    pub ticket: String,
     /// The id of the publisher's grant.
     #[n(2)]
-    pub(super) id: String,
+    pub id: String,
 }
 
 impl Ticket {
-    pub(super) fn sign(&self, key: &SecretKey) -> String {
+    pub fn sign(&self, key: &SecretKey) -> String {
         let mut bytes = vec![VERSION];
         minicbor::encode(self, &mut bytes).expect("a vector takes all bytes");
         bytes.extend_from_slice(key.sign(&SIGNED.hash(&bytes)).as_bytes());
@@ -63,7 +63,7 @@ impl Ticket {
     }
 
     /// Parses and verifies a ticket. Mail may have wrapped it, so blanks are ignored.
-    pub(super) fn open(text: &str) -> Result<Self, &'static str> {
+    pub fn open(text: &str) -> Result<Self, &'static str> {
         const TORN: &str = "the ticket is truncated or changed; copy the whole ticket";
         let text = text.split_whitespace().collect::<String>().to_ascii_lowercase();
         let other = "invalid app ticket: expected the prefix \"app-\"; see `aether app publish`";
@@ -79,36 +79,5 @@ impl Ticket {
         let publisher = PublicKey::from_bytes(ticket.publisher);
         publisher.verify(&SIGNED.hash(signed), &signature).map_err(|_| TORN)?;
         Ok(ticket)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_ticket_opens_only_as_its_publisher_signed_it() {
-        let key = SecretKey::from_bytes([1; 32]);
-        let ticket = Ticket {
-            publisher: *key.public().as_bytes(),
-            name: "flat".into(),
-            files: [2; 32],
-            number: Some(7),
-            series: None,
-            mesh_name: None,
-            mesh: [3; 32],
-            seeds: vec!["/ip4/127.0.0.1/tcp/1".into()],
-            offers: [("blobs".into(), Offer { write: true, ticket: "t".into(), id: "i".into() })]
-                .into(),
-        };
-        let text = ticket.sign(&key);
-        for at in 0..text.len() {
-            let (front, back) = text.split_at(at);
-            let other = if back.starts_with('a') { 'b' } else { 'a' };
-            assert_eq!(Ticket::open(&format!("{front}\r\n {back}")).as_ref(), Ok(&ticket));
-            assert!(Ticket::open(&format!("{front}{other}{}", &back[1..])).is_err(), "{at}");
-            assert!(Ticket::open(front).is_err(), "{at}");
-        }
-        assert!(Ticket::open(&ticket.sign(&SecretKey::from_bytes([9; 32]))).is_err());
     }
 }

@@ -54,10 +54,10 @@ impl Urls {
 
 /// An origin whose host starts with `*`, which stands for the name of an app.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Pattern(String);
+pub struct Pattern(String);
 
 impl Pattern {
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (scheme, rest) = text.split_once("://*")?;
         let url = Url::parse(&format!("{scheme}://app{rest}")).ok()?;
         let origin = url.origin().ascii_serialization();
@@ -70,7 +70,7 @@ impl Pattern {
         &self.0
     }
 
-    pub(super) fn origin_of(&self, app: &str) -> String {
+    pub fn origin_of(&self, app: &str) -> String {
         self.0.replace('*', app)
     }
 
@@ -79,34 +79,13 @@ impl Pattern {
     }
 
     /// Returns the app that a `Host` names. Its port may be that of a proxy.
-    pub(super) fn app_at(&self, host: &str) -> Option<String> {
+    pub fn app_at(&self, host: &str) -> Option<String> {
         let app = host_name(host).to_ascii_lowercase().strip_suffix(self.suffix())?.to_owned();
         (app == WALLET || check_name(&app).is_ok()).then_some(app)
     }
 
     /// Whether one of the other's hosts is also one of this pattern.
-    pub(super) fn covers(&self, other: &Self) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         self.app_at(&format!("a{}", other.suffix())).is_some()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pattern_gives_each_app_one_host() {
-        let parse = |text| Pattern::parse(text).unwrap();
-        let ada = parse("https://*-ada.Example.org:443/");
-        assert_eq!(ada.origin_of("notes"), "https://notes-ada.example.org");
-        assert_eq!(ada.app_at("Notes-ada.example.org:8443").unwrap(), "notes");
-        for host in ["-ada.example.org", "a.b-ada.example.org", "notes-ben.example.org"] {
-            assert_eq!(ada.app_at(host), None, "{host}");
-        }
-        let all = parse("https://*.example.org");
-        assert!(all.covers(&ada) && !all.covers(&parse("https://*.ada.example.org")));
-        for text in ["https://a.org", "ftp://*.a.org", "https://*.a.org/b", "https://*.a@b.org"] {
-            assert_eq!(Pattern::parse(text), None, "{text}");
-        }
     }
 }

@@ -97,7 +97,7 @@ pub(crate) fn motions(members: &GroupMembers) -> anyhow::Result<()> {
 }
 
 /// Returns what is wrong with a member, in a few words.
-pub(crate) fn trouble(health: &ReplicaHealth, peer: &PeerId, is_self: bool) -> Option<String> {
+pub fn trouble(health: &ReplicaHealth, peer: &PeerId, is_self: bool) -> Option<String> {
     let name = if is_self && health.condition.is_outage() {
         format!("this node, {}", health.condition)
     } else {

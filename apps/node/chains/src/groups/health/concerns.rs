@@ -19,7 +19,7 @@ use super::{
 };
 
 #[warn(clippy::wildcard_enum_match_arm, reason = "finds the concerns that the library gains")]
-pub(super) fn explain(subject: Subject<'_>, found: Concern) -> ReplicaConcern {
+pub fn explain(subject: Subject<'_>, found: Concern) -> ReplicaConcern {
     match found {
         Concern::Halted { validator, halt } => {
             let says = format!("has halted: {}", cause(halt).1);
@@ -76,7 +76,7 @@ pub(super) fn explain(subject: Subject<'_>, found: Concern) -> ReplicaConcern {
 }
 
 /// Describes a recovery that a member claims, and that this node's operator hasn't accepted.
-pub(super) fn recovered(subject: Subject<'_>, by: PeerId) -> ReplicaConcern {
+pub fn recovered(subject: Subject<'_>, by: PeerId) -> ReplicaConcern {
     let says = format!("{by} has recovered the {}, and goes on without this node", subject.kind);
     let advice = format!(
         "if you agree, run {} on {by}, and then {} here",

@@ -127,7 +127,7 @@ pub(super) async fn offenders(joined: &GroupEntry) -> Result<Vec<GroupLiar>, Pro
 }
 
 /// Looks up an offender's index in the validators of the epoch of its offence.
-fn named(offence: &Offence, epochs: &[Validators]) -> Option<GroupLiar> {
+pub fn named(offence: &Offence, epochs: &[Validators]) -> Option<GroupLiar> {
     let validator = epochs.get(usize::try_from(offence.epoch).ok()?)?.get(offence.index)?;
     Some(GroupLiar {
         peer: peer_id(&validator.key),
@@ -135,25 +135,4 @@ fn named(offence: &Offence, epochs: &[Validators]) -> Option<GroupLiar> {
         view: offence.view.unwrap_or(0),
         height: offence.height.unwrap_or(0),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use aether_core::SecretKey;
-    use aether_light::Validator;
-
-    use super::*;
-
-    #[test]
-    fn the_successor_of_an_offender_is_not_blamed() {
-        let keys = [1, 2].map(|seed| SecretKey::from_bytes([seed; 32]).public());
-        let epochs = keys.map(|key| Validators::new([Validator { key, stake: 1 }]).unwrap());
-        let mut offence = Offence::default();
-        offence.view = Some(7);
-        offence.height = Some(9);
-        let liar = GroupLiar { peer: peer_id(&keys[0]), epoch: 0, view: 7, height: 9 };
-        assert_eq!(named(&offence, &epochs), Some(liar));
-        offence.epoch = 2;
-        assert_eq!(named(&offence, &epochs), None);
-    }
 }

@@ -150,7 +150,7 @@ async fn pay(
 
 /// Returns the peer's address or, if the peer is a trusted proxy, the address that it forwards for.
 /// Only the last entry counts: the client can write the others.
-fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[IpAddr]) -> IpAddr {
+pub fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[IpAddr]) -> IpAddr {
     if !proxies.contains(&peer.to_canonical()) {
         return peer;
     }
@@ -184,20 +184,5 @@ impl Faucet {
         }
         paid_at.extend(recipients.map(|recipient| (recipient, now)));
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_trusted_proxy_names_the_client() {
-        let proxy = IpAddr::from([127, 0, 0, 1]);
-        let mut headers = HeaderMap::new();
-        assert_eq!(client_address(proxy, &headers, &[proxy]), proxy);
-        headers.insert("x-forwarded-for", "192.0.2.9, 192.0.2.1".parse().unwrap());
-        assert_eq!(client_address(proxy, &headers, &[proxy]), IpAddr::from([192, 0, 2, 1]));
-        assert_eq!(client_address(proxy, &headers, &[]), proxy);
     }
 }

@@ -294,7 +294,7 @@ impl Row {
 }
 
 /// Parses a month such as 2026-12 into a range of Unix times in milliseconds.
-pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
+pub fn month(text: &str) -> Result<Range<u64>, String> {
     let wrong = || "expected a month such as 2026-12".to_owned();
     let (year, month) = typed::trim(text).split_once('-').ok_or_else(wrong)?;
     let year: u64 = year.parse().map_err(|_| wrong())?;
@@ -308,20 +308,4 @@ pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
     let first = start(year, month).ok_or_else(wrong)?;
     let next = if month == 12 { start(year + 1, 1) } else { start(year, month + 1) };
     Ok(first..next.ok_or_else(wrong)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::month;
-
-    #[test]
-    fn a_month_ends_where_the_next_begins() {
-        assert_eq!(month("1970-01"), Ok(0..31 * 86_400_000));
-        assert_eq!(month("2026-12").unwrap().end, month("2027-01").unwrap().start);
-        for wrong in ["2026", "2026-13", "2026-00", "2026-12-01", "12-2026", "x-y"] {
-            assert!(month(wrong).is_err(), "{wrong}");
-        }
-        assert!(month(&format!("{}-12", u64::MAX)).is_err());
-        assert!(month(&format!("2026-{}", u64::MAX)).is_err());
-    }
 }

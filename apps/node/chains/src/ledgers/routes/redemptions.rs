@@ -66,22 +66,22 @@ impl Redemptions {
 
 /// An owner's stakes, as of the block at `height`.
 #[derive(Default)]
-struct Scan {
-    height: u64,
-    slashed_percent: u64,
-    stakes: BTreeMap<PublicKey, u64>,
+pub struct Scan {
+    pub height: u64,
+    pub slashed_percent: u64,
+    pub stakes: BTreeMap<PublicKey, u64>,
     /// Whether skipped blocks may have calls by the owner.
-    may_lack_calls: bool,
+    pub may_lack_calls: bool,
     /// The validators that skipped blocks may have slashed.
-    maybe_slashed: BTreeSet<PublicKey>,
+    pub maybe_slashed: BTreeSet<PublicKey>,
     /// A validator is slashed once for each epoch.
-    slashed: BTreeSet<(PublicKey, u64)>,
-    redeemed: BTreeMap<TransactionId, u64>,
+    pub slashed: BTreeSet<(PublicKey, u64)>,
+    pub redeemed: BTreeMap<TransactionId, u64>,
 }
 
 /// What a block tells about an owner's stakes.
 #[derive(Clone, Copy)]
-enum Change {
+pub enum Change {
     /// The owner has used its first nonce, so no earlier block has a call by it.
     FirstCall,
     Staked {
@@ -128,7 +128,7 @@ impl Scan {
         Ok(())
     }
 
-    fn apply(&mut self, change: Change) {
+    pub fn apply(&mut self, change: Change) {
         match change {
             Change::FirstCall => self.may_lack_calls = false,
             Change::Staked { validator, coins } => {
@@ -201,48 +201,4 @@ fn equivocations(block: &Block) -> Vec<(u64, u16)> {
         _ => None,
     });
     offences.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use aether_core::Hash;
-
-    use super::*;
-
-    const VALIDATOR: PublicKey = PublicKey::from_bytes([1; 32]);
-    const ID: TransactionId = TransactionId(Hash::from_bytes([2; 32]));
-    const STAKE: Change = Change::Staked { validator: VALIDATOR, coins: 1000 };
-    const REDEEM: Change = Change::Redeemed { validator: VALIDATOR, id: ID };
-
-    fn redeemed(mut scan: Scan, changes: &[Change]) -> Option<u64> {
-        changes.iter().for_each(|change| scan.apply(*change));
-        scan.redeemed.get(&ID).copied()
-    }
-
-    #[test]
-    fn a_redemption_pays_what_was_staked_before_it_less_one_slash_for_each_epoch() {
-        let offence = |epoch| Change::Equivocated { validator: VALIDATOR, epoch };
-        for (changes, coins) in [
-            (&[STAKE, STAKE, REDEEM][..], 2000),
-            (&[STAKE, REDEEM, STAKE, offence(0)], 1000),
-            (&[STAKE, offence(0), offence(0), REDEEM], 900),
-            (&[STAKE, offence(0), offence(1), REDEEM], 810),
-            (&[offence(0), STAKE, offence(0), REDEEM], 1000),
-        ] {
-            let scan = Scan { slashed_percent: 10, ..Scan::default() };
-            assert_eq!(redeemed(scan, changes), Some(coins));
-        }
-    }
-
-    #[test]
-    fn an_amount_is_unknown_if_skipped_blocks_may_have_changed_it() {
-        let late = || Scan { may_lack_calls: true, ..Scan::default() };
-        assert_eq!(redeemed(late(), &[STAKE, REDEEM]), None);
-        let all_calls = [Change::FirstCall, STAKE, REDEEM];
-        assert_eq!(redeemed(late(), &all_calls), Some(1000));
-        assert_eq!(
-            redeemed(Scan { maybe_slashed: [VALIDATOR].into(), ..late() }, &all_calls),
-            None
-        );
-    }
 }

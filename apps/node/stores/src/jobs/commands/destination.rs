@@ -169,15 +169,15 @@ fn as_json(line: &[u8]) -> String {
     fields.collect::<serde_json::Value>().to_string()
 }
 
-fn for_terminal(line: &[u8]) -> String {
+pub fn for_terminal(line: &[u8]) -> String {
     output::sanitize(&String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line)))
 }
 
 /// A writer that renders each line. Flushing it ends the last line.
-struct Lines<W> {
-    out: W,
-    render: fn(&[u8]) -> String,
-    line: Vec<u8>,
+pub struct Lines<W> {
+    pub out: W,
+    pub render: fn(&[u8]) -> String,
+    pub line: Vec<u8>,
 }
 
 impl<W: Write> Write for Lines<W> {
@@ -197,20 +197,5 @@ impl<W: Write> Write for Lines<W> {
             self.write_all(b"\n")?;
         }
         self.out.flush()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_terminal_gets_whole_characters_and_no_controls() {
-        let mut lines = Lines { out: Vec::new(), render: for_terminal, line: Vec::new() };
-        for byte in "ä\t1\r\n\u{1b}[2J\r\u{9b}end".bytes() {
-            lines.write_all(&[byte]).unwrap();
-        }
-        lines.flush().unwrap();
-        assert_eq!(String::from_utf8(lines.out).unwrap(), "ä\t1\n\\u{1b}[2J\\r\\u{9b}end\n");
     }
 }

@@ -154,7 +154,7 @@ impl LocalFiles {
 }
 
 /// Expands `*` and `?` as Windows does: case doesn't matter, and brackets stand for themselves.
-fn expand_wildcards(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+pub fn expand_wildcards(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let pattern = path.to_string_lossy();
     if !pattern.contains(['*', '?']) || path.exists() {
         return Ok(vec![path.to_owned()]);
@@ -181,23 +181,4 @@ fn read_collection(blob: &Path) -> io::Result<Option<Vec<BlobFile>>> {
         return Ok(None);
     }
     Ok(Collection::decode(&fs::read(blob)?).ok().as_ref().map(files_of))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn wildcards_ignore_case_brackets_and_hidden_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name| folder.path().join(name);
-        for name in ["a[1].log", "b.LOG", ".c.log", "d.txt"] {
-            fs::write(path(name), "").unwrap();
-        }
-        let expand = |pattern| expand_wildcards(&path(pattern));
-        assert_eq!(expand("*.log").unwrap(), ["a[1].log", "b.LOG"].map(path));
-        assert_eq!(expand("?[1].*").unwrap(), [path("a[1].log")]);
-        assert_eq!(expand("missing").unwrap(), [path("missing")]);
-        assert!(expand("*.csv").unwrap_err().to_string().starts_with("no file matches"));
-    }
 }

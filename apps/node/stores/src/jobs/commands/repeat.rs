@@ -6,7 +6,7 @@ use aether_node_frame::terminal::output::quote;
 const DROPPED: [&str; 6] = ["--agree", "--check", "--keep", "--nodes", "--out", "--wait"];
 
 /// Returns a command line of `aether job run`, changed to run here unless it reads shared files.
-pub(super) fn line(mut arguments: impl Iterator<Item = String>, is_shared: bool) -> String {
+pub fn line(mut arguments: impl Iterator<Item = String>, is_shared: bool) -> String {
     let mut words = vec!["aether".to_owned()];
     if !is_shared {
         let mut rest = None;
@@ -25,14 +25,4 @@ pub(super) fn line(mut arguments: impl Iterator<Item = String>, is_shared: bool)
         words.extend(rest);
     }
     words.into_iter().chain(arguments).map(|word| quote(&word)).collect::<Vec<_>>().join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn flags_for_nodes_are_left_out() {
-        let given = "job run --agree 2 --keep=1h --detach --reduce a|b -- --out";
-        let line = super::line(given.split(' ').map(str::to_owned), false);
-        assert_eq!(line, "aether job run --reduce 'a|b' --here -- --out");
-    }
 }

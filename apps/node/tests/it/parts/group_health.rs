@@ -1,16 +1,18 @@
-//! Every condition and concern of the library, against every reader.
+//! Every condition and concern of a group, against every reader.
 
 use std::time::Duration;
 
-use aether_consensus::{Activity, Concern, Condition, Halt};
+use aether_consensus::{Activity, Concern, Condition, Halt, Health};
 use aether_core::{PublicKey, SecretKey};
 use aether_mesh::identity::peer_id;
 use aether_node_api::replication::{Replication, ReplicationState};
-use aether_node_frame::replication::readers;
+use aether_node_chains::groups::{
+    cli,
+    commands::members::trouble,
+    health::{GROUP, concerns, describe},
+};
+use aether_node_frame::replication::{Subject, readers};
 use clap::{Command, Subcommand as _};
-
-use super::*;
-use crate::groups::{cli, commands::members::trouble};
 
 const LONG: Duration = Duration::from_secs(90);
 /// The overview cuts longer texts.
