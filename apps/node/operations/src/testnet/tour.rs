@@ -1,5 +1,7 @@
 //! `aether testnet tour`: takes five nodes through faults, by the commands that a user would type.
 
+#[cfg(feature = "evm")]
+mod chain;
 mod runner;
 
 use std::env;
@@ -46,6 +48,8 @@ async fn all_steps(runner: &mut Runner) -> anyhow::Result<()> {
     ))?;
     run_job(runner).await?;
     kill(runner).await?;
+    #[cfg(feature = "evm")]
+    chain::transfer(runner).await?;
     cut(runner).await?;
     pause(runner).await?;
     wipe(runner).await?;
@@ -114,6 +118,8 @@ async fn wipe(runner: &Runner) -> anyhow::Result<()> {
     runner.testnet("restart 1 --wipe").await?;
     runner.expect(1, "kv get leader", "grace").await?;
     expect_payments(runner, 1).await?;
+    #[cfg(feature = "evm")]
+    chain::expect_transfer(runner, 1).await?;
     runner.say("deleted the disk of node 1: it took its place again, with all the data")
 }
 
@@ -123,6 +129,8 @@ async fn restart(runner: &mut Runner) -> anyhow::Result<()> {
     runner.expect(3, "kv get leader", "grace").await?;
     runner.expect(1, "map get notes shopping milk", "2").await?;
     expect_payments(runner, 2).await?;
+    #[cfg(feature = "evm")]
+    chain::expect_transfer(runner, 2).await?;
     runner.say("stopped and started all nodes: nothing was lost")
 }
 

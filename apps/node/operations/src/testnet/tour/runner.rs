@@ -5,6 +5,7 @@
 use std::{
     env,
     fs::{self, File},
+    net::SocketAddr,
     path::PathBuf,
     process::Stdio,
     time::Duration,
@@ -66,6 +67,10 @@ impl Runner {
             Output::Table => output::line(&format!("{seconds:>3} s  {step}"))?,
         }
         Ok(())
+    }
+
+    pub(super) fn address(&self, node: u8, listener: Listener) -> anyhow::Result<SocketAddr> {
+        Ok(self.folder.manifest()?.address(node, listener))
     }
 
     /// Returns this program, pointed at a node and away from the user's settings and keys.
@@ -142,7 +147,7 @@ impl Runner {
 
     /// Publishes by the NATS protocol, and waits until the reading is stored. Its time is its id.
     pub(super) async fn publish_reading(&self, time: &str, celsius: u8) -> anyhow::Result<()> {
-        let address = self.folder.manifest()?.address(1, Listener::Nats);
+        let address = self.address(1, Listener::Nats)?;
         let headers = format!("NATS/1.0\r\nNats-Msg-Id: {time}\r\n\r\n");
         let reading = json!({ "at": format!("2026-01-01T{time}Z"), "celsius": celsius });
         let message = format!("{headers}{reading}");
@@ -178,7 +183,8 @@ impl Runner {
     }
 }
 
-async fn retry(attempt: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+/// Repeats an attempt until it succeeds, while the nodes recover from a fault.
+pub(super) async fn retry(attempt: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let began = Instant::now();
     loop {
         match attempt().await {
