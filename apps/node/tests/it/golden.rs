@@ -3,7 +3,7 @@
 //!
 //! Adding a line to a golden file is fine. Changing or removing a line is a breaking change.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path, sync::Mutex};
 
 use serde_json::Value;
 
@@ -68,7 +68,11 @@ async fn the_openapi_document_is_unchanged() {
 
 /// Returns a command's short help, in which the program has the same name on every system.
 pub(crate) fn help(home: &Path, command: &[&str]) -> String {
-    stdout(&output(aether(home).args(command).arg("-h"))).replace("aether.exe", "aether")
+    // Two tests read the help of every command.
+    static KNOWN: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+    let ask = || stdout(&output(aether(home).args(command).arg("-h")));
+    let mut known = KNOWN.lock().expect("no other test has failed to read a help");
+    known.entry(command.join(" ")).or_insert_with(ask).replace("aether.exe", "aether")
 }
 
 /// Returns the entries under a heading of a help text, each with its wrapped lines joined.
