@@ -17,7 +17,7 @@
 //! status 0. The status is 1 if a run of Aether fails, gives a wrong result or loses a write, if
 //! memory exceeds its bound in `soak`, `backlog` or `evm-growth`, or if a goal has no row, as when
 //! its peer isn't installed. Only iroh-docs and anvil may be missing. `--smoke` asks for no rows,
-//! and so needs no peers.
+//! and so needs no peers. `--floors` also fails if a ratio is far worse than it was published.
 //!
 //! In reading order:
 //!

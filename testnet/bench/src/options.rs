@@ -15,7 +15,7 @@ use self::Workload::Named;
 use crate::works::evm;
 use crate::{
     process::configured,
-    report::Report,
+    report::{Report, floors},
     works::{
         Effort, Size, blob, cdn, consensus, crdt, dashboard, distance, documents, gossip, jobs, kv,
         ledger, pipelines, program, queue, service, shards, smoke, soak,
@@ -40,6 +40,9 @@ pub struct Options {
     /// Only check that the workload runs and is right: once, with little data, and without peers
     #[arg(long, conflicts_with_all = ["quick", "runs", "minutes", "trace"])]
     smoke: bool,
+    /// Fail if a ratio is worse than its floor, or if a row with a floor wasn't measured
+    #[arg(long, conflicts_with_all = ["smoke", "only"])]
+    floors: bool,
     /// The program that `program`, `jobs`, `dashboard` and `distance` start. The default is the
     /// variable AETHER, or else `aether` in this program's folder
     #[arg(long, value_name = "PROGRAM")]
@@ -237,7 +240,7 @@ impl ValueEnum for Workload {
 const UNKNOWN: &str = "invalid trial: it is not from this release";
 
 /// Runs the selected benchmarks. The exit status is 1 if a run of Aether failed or was wrong, or if
-/// a goal was not measured. A missed goal is only reported.
+/// a goal was not measured. A missed goal is only reported. With `--floors`, a missed floor fails.
 pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(trial) = &options.trial {
         println!("{}", sample(options.name, trial)?);
@@ -270,6 +273,9 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     };
     let works = options.name.workloads();
     anyhow::ensure!(options.only.is_none() || works == ["distance"], "--only is for `distance`");
+    if options.floors && floors::of(works).next().is_none() {
+        anyhow::bail!("{} has no floors: leave out --floors", works.join(", "));
+    }
     let runtime = match works {
         // Its validator runs in this process, and needs all cores.
         ["evm-growth"] => tokio::runtime::Runtime::new()?,
@@ -284,17 +290,29 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     if !options.smoke && options.only.is_none() {
         report.complete(works);
     }
+    if options.floors {
+        report.check_floors(works);
+    }
+    publish(&report, options.json.as_deref())?;
+    Ok(report.status())
+}
+
+/// Prints the rows, the omissions and the failures, and saves the rows if a file is given.
+fn publish(report: &Report, json: Option<&Path>) -> anyhow::Result<()> {
     if !report.rows().is_empty() {
         println!("{}", report.render());
+    }
+    for (name, reason) in report.omissions() {
+        aether_checks::omit(&format!("bench/{name}"), reason);
     }
     for failure in report.failures() {
         eprintln!("{failure}");
     }
-    if let Some(path) = &options.json {
+    if let Some(path) = json {
         std::fs::write(path, report.json()?)
             .with_context(|| format!("can't write the rows to {}", path.display()))?;
     }
-    Ok(report.status())
+    Ok(())
 }
 
 /// Runs one workload.

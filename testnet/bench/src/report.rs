@@ -1,5 +1,6 @@
 //! Result rows, the goals they are checked against, and their rendering.
 
+pub(crate) mod floors;
 mod goals;
 
 use std::{collections::BTreeSet, process::ExitCode};
@@ -89,6 +90,8 @@ pub fn median(mut values: Vec<f64>) -> Option<f64> {
 pub struct Report {
     rows: Vec<Row>,
     failures: Vec<String>,
+    /// What was left out: names and reasons.
+    omissions: BTreeSet<(String, String)>,
 }
 
 impl Report {
@@ -110,6 +113,20 @@ impl Report {
 
     pub(crate) fn failures(&self) -> &[String] {
         &self.failures
+    }
+
+    /// Records that a peer or a workload was left out. The program reports it as `bench/NAME`.
+    pub(crate) fn omit(&mut self, name: &str, reason: &str) {
+        self.omissions.insert((name.to_owned(), reason.to_owned()));
+    }
+
+    /// Takes an omission back, since later runs have made up for it.
+    pub(crate) fn withdraw_omission(&mut self, name: &str, reason: &str) {
+        self.omissions.remove(&(name.to_owned(), reason.to_owned()));
+    }
+
+    pub(crate) fn omissions(&self) -> &BTreeSet<(String, String)> {
+        &self.omissions
     }
 
     /// Returns the exit status of every workload. A goal that is measured and missed has no say.
@@ -148,6 +165,19 @@ impl Report {
             }
         }
         missing
+    }
+
+    /// Fails the report for each floor of these workloads that is missed or was not measured.
+    /// Returns the ids of those floors.
+    pub fn check_floors(&mut self, works: &[&str]) -> Vec<&'static str> {
+        let mut missed = Vec::new();
+        for floor in floors::of(works) {
+            if let Some(fault) = floors::fault(floor, &self.rows) {
+                self.fail(fault);
+                missed.push(floor.id);
+            }
+        }
+        missed
     }
 
     /// Serializes the rows as a JSON array, one row per line.

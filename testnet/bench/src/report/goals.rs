@@ -57,7 +57,7 @@ pub(super) const BESIDE_ANVIL: &str = "evm/transfers-beside-anvil";
 
 /// All goals. A complete run of a workload reports a result row for each of its goals.
 ///
-/// Those marked as floors are ratios that were measured, and are there to show a regression. They
+/// Those marked as measured are ratios that were reached, and are there to show a regression. They
 /// have no margin, so noise alone can miss one.
 pub const GOALS: &[Goal] = &[
     at_least("gossip/throughput-64/tcp", 50.0),
@@ -78,10 +78,10 @@ pub const GOALS: &[Goal] = &[
     at_least("service/calls-64-by-256/quic", 3.0),
     at_least("blob/speed-from-1/tcp", 0.9),
     at_least("blob/speed-from-1/quic", 0.9),
-    at_least("blob/speed-from-1-beside-bare-loop/tcp", 0.64), // floor
+    at_least("blob/speed-from-1-beside-bare-loop/tcp", 0.64), // measured
     at_least("blob/speed-from-1-beside-iroh-blobs/quic", 1.0),
-    at_least("crdt/puts-in-batches", 0.91), // floor
-    at_least("crdt/puts-from-64", 0.21),    // floor
+    at_least("crdt/puts-in-batches", 0.91), // measured
+    at_least("crdt/puts-from-64", 0.21),    // measured
     at_most("crdt/written-per-byte", 3.0),
     at_most("crdt/kept-per-key", 1.0),
     at_most("crdt/sync-0", 1.0),
@@ -99,36 +99,36 @@ pub const GOALS: &[Goal] = &[
     at_most("consensus/p50-at-20k/volatile-plain-1", 1.0),
     at_most("consensus/finality-alone", 1.0),
     at_most("consensus/p50-at-20k/durable-encrypted-1", 1.0),
-    at_least("consensus/knee/durable-encrypted-4", 1.13), // floor
-    at_least("consensus/knee/durable-encrypted-1", 1.26), // floor
+    at_least("consensus/knee/durable-encrypted-4", 1.13), // measured
+    at_least("consensus/knee/durable-encrypted-1", 1.26), // measured
     at_most("consensus/p50/durable-encrypted-4", 1.0),
     at_most("consensus/p50/durable-encrypted-1", 1.0),
-    at_most("consensus/cpu/durable-encrypted-4", 1.02), // floor
+    at_most("consensus/cpu/durable-encrypted-4", 1.02), // measured
     at_most("consensus/cpu/durable-encrypted-1", 1.0),
-    at_most("consensus/cpu-budget", 1.54), // floor
+    at_most("consensus/cpu-budget", 1.54), // measured
     at_least("ledger/transfers", 0.9),
     at_most("ledger/p50-at-half", 1.0),
     at_least("evm/transfers", 1.0),
-    at_least("evm/transfers-beside-unavoidable", 0.58), // floor
+    at_least("evm/transfers-beside-unavoidable", 0.58), // measured
     at_least("evm/token-transfers", 1.0),
-    at_least("evm/token-transfers-beside-unavoidable", 0.54), // floor
+    at_least("evm/token-transfers-beside-unavoidable", 0.54), // measured
     at_least(BESIDE_ANVIL, 1.0),
     at_least("evm/generous-gas-limits", 0.8),
     at_least("evm/through-a-follower", 0.8),
     at_most("evm/receipt", 1.0),
-    at_least("kv/puts-by-256", 1.49),         // floor
-    at_most("kv/cpu-per-put", 0.64),          // floor
-    at_least("kv/embedded-puts-by-256", 2.5), // floor
-    at_least("kv/gets-by-256", 2.4),          // floor
-    at_most("kv/put-by-1", 0.91),             // floor: 0.79 with fat LTO, which takes 13 % off
+    at_least("kv/puts-by-256", 1.49),         // measured
+    at_most("kv/cpu-per-put", 0.64),          // measured
+    at_least("kv/embedded-puts-by-256", 2.5), // measured
+    at_least("kv/gets-by-256", 2.4),          // measured
+    at_most("kv/put-by-1", 0.91),             // measured: 0.79 with fat LTO, which takes 13 % off
     at_most("kv/watch-p99", 1.0),
     at_most("kv/idle-100-groups", 1.0),
-    at_least("queue/publishes-by-64", 1.55), // floor: 1.85 with fat LTO, which adds up to 19 %
-    at_least("queue/publishes-by-1", 1.09),  // floor: 1.3 with fat LTO
+    at_least("queue/publishes-by-64", 1.55), // measured: 1.85 with fat LTO, which adds up to 19 %
+    at_least("queue/publishes-by-1", 1.09),  // measured: 1.3 with fat LTO
     at_least("queue/core-messages", 0.7),
     at_least("queue/tasks", 1.0),
     at_least("jobs/words-beside-pyspark-rdd", 8.0),
-    at_least("jobs/words-beside-pyspark-dataframe", 5.7), // floor
+    at_least("jobs/words-beside-pyspark-dataframe", 5.7), // measured
     over("jobs/words-beside-awk", 1.0),
     at_most("jobs/columns", 3.0),
     at_most("jobs/words-tenfold", 12.0),

@@ -92,7 +92,7 @@ impl Bench {
         }
         let name = other.name();
         let Some(beside) = all.get(2) else {
-            eprintln!("{WORK}: {name} is left out: testnet/peers/build.sh builds it");
+            report.omit(name, "it isn't built; testnet/peers/build.sh builds it");
             let metric = self.metric(FIGURES[0].0, &other.metric_suffix());
             let row = Row::new(WORK, name, &metric, FIGURES[0].1, None);
             return report.push(row.under("left out: it isn't built"));

@@ -87,6 +87,9 @@ async fn measure_load(
     report: &mut Report,
 ) -> Vec<Runs<Trial>> {
     let varnish = Some(Subject::Varnish).filter(|varnish| varnish.is_here());
+    if varnish.is_none() {
+        report.omit("varnish", "varnishd isn't installed");
+    }
     let subjects = [Subject::Aether, Subject::Nginx].into_iter().chain(varnish);
     // Eviction only matters once the cache is full.
     let seconds = effort.seconds() * if pages == 1 { 1 } else { 4 };

@@ -65,6 +65,9 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     let mut runs = [Runs::new(WORK, Trial { transactions, seconds, seed: 0 })];
     interleave(effort.runs, &mut runs, report).await;
     let [runs] = &runs;
+    if runs.samples().iter().any(|sample| sample.ether.anvil == 0.0) {
+        report.omit("anvil", "anvil isn't installed; the npm package @foundry-rs/anvil has it");
+    }
     let conditions = format!(
         "4 validators, one process, durable, encrypted, JSON-RPC over HTTP, {transactions} \
          transactions signed beforehand, {seconds} s of heavy calls, {}",

@@ -94,6 +94,8 @@ pub(crate) async fn measure(
         };
         if let Some(ours) = row(ours, "aether") {
             compare(report, row(theirs, baseline), [Some(ours)]);
+        } else {
+            report.omit("jobs-parts", &format!("{metric} has no run of Aether"));
         }
     }
     let peak = all.iter().flat_map(Runs::samples).filter_map(|sample| sample.peak_mib).max();

@@ -85,6 +85,11 @@ impl<T: Trial> Runs<T> {
         self.samples.iter().filter(|sample| sample.is_clean())
     }
 
+    /// Whether more than half of the runs are valid.
+    fn has_value(&self) -> bool {
+        2 * self.clean().count() as u64 > self.samples.len() as u64 + self.failed
+    }
+
     /// Returns the result row for a metric. Its value is the median of the valid runs, if more than
     /// half are valid. Returns `None` if no run completed.
     pub(super) fn row(
@@ -107,12 +112,13 @@ impl<T: Trial> Runs<T> {
             let failed = self.failed;
             conditions.push_str(&format!(", {troubled} of {all} runs {trouble}, {failed} failed"));
         }
-        let value = if 2 * count as u64 > all { median(clean) } else { None };
+        let value = if self.has_value() { median(clean) } else { None };
         Some(Row::new(self.work, subject, metric, unit, value).under(&conditions))
     }
 }
 
-/// Runs each trial `rounds` times, round-robin. Any fault of Aether fails the report.
+/// Runs each trial `rounds` times, round-robin. Any fault of Aether fails the report. A peer is
+/// reported as left out unless most of its runs so far are valid.
 pub(super) async fn interleave<T: Trial>(rounds: u32, all: &mut [Runs<T>], report: &mut Report) {
     for _ in 0..rounds {
         for runs in &mut *all {
@@ -121,6 +127,15 @@ pub(super) async fn interleave<T: Trial>(rounds: u32, all: &mut [Runs<T>], repor
             {
                 report.fail(format!("{}: {:?}: {fault}", runs.work, runs.trial));
             }
+        }
+    }
+    for runs in all.iter().filter(|runs| runs.trial.is_peer()) {
+        let name = format!("{}-peer", runs.work);
+        let reason = format!("too few valid runs of {:?}", runs.trial);
+        if runs.has_value() {
+            report.withdraw_omission(&name, &reason);
+        } else {
+            report.omit(&name, &reason);
         }
     }
 }
@@ -222,6 +237,17 @@ mod tests {
         interleave(4, &mut [Runs::new("gossip", Doubled)], &mut report).await;
         let [failed, wrong] = report.failures() else { panic!("{report:?}") };
         assert!(failed.ends_with("the first run fails") && wrong.ends_with("odd"), "{report:?}");
+    }
+
+    #[tokio::test]
+    async fn a_peer_is_left_out_until_most_of_its_runs_are_valid() {
+        let mut report = Report::default();
+        let mut all = [Runs::new("gossip", Peer)];
+        interleave(1, &mut all, &mut report).await;
+        assert_eq!(report.omissions().first().unwrap().0, "gossip-peer");
+        all[0].samples.extend([Even(2), Even(4)]);
+        interleave(1, &mut all, &mut report).await;
+        assert!(report.omissions().is_empty(), "{report:?}");
     }
 
     #[test]

@@ -57,7 +57,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         }
     }
     if let Err(why) = nats {
-        eprintln!("{WORK}: {NATS} is left out: {why}");
+        report.omit(PEER_NATS, &why);
         let row = Row::new(WORK, NATS, "calls-beside-nats/tcp", "calls/s", None);
         report.push(row.under(&format!("left out: {why}")));
     }

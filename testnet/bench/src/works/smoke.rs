@@ -66,7 +66,7 @@ pub(crate) async fn check(
         "ledger" => {
             runs::check(work, ledger::trial::Trial { payments: 256, seconds, seed }, report).await;
         }
-        "evm" => eprintln!("evm is left out for its full blocks: run `evm-growth --smoke`"),
+        "evm" => report.omit("evm-smoke", "full blocks are slow: run `evm-growth --smoke`"),
         "kv" => store().await?,
         "queue" => {
             let subject = queue::trial::Subject::Aether;

@@ -12,6 +12,7 @@ use aether_bench::{
 use serde::{Serialize, de::DeserializeOwned};
 
 mod consensus;
+mod floors;
 mod released;
 
 const NODES: usize = 3;

@@ -19,6 +19,7 @@ use crate::{process, report::Row};
 const PAGES: (u32, u64) = (40_000, 4_000);
 /// For the trace with scans: the number of requests between scans, and of pages per scan.
 const SCANS: (usize, u32) = (40_000, 10_000);
+const SIMULATOR: &str = "peer-libcachesim";
 
 /// The hit ratio of each eviction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
@@ -46,8 +47,11 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
         };
         let measured = async { anyhow::Ok((ours(&pages).await?, theirs(&pages).await?)) };
         match measured.await {
-            Err(error) => eprintln!("{WORK}: {conditions}: {error:#}"),
+            Err(error) => report.omit("cdn-eviction", &format!("{conditions}: {error:#}")),
             Ok((ours, theirs)) => {
+                if theirs.is_none() {
+                    report.omit(SIMULATOR, "it isn't built; testnet/peers/build.sh builds it");
+                }
                 let policies = [
                     ("s3-fifo", ours.s3_fifo, theirs.map(|theirs| theirs.s3_fifo)),
                     ("lru", ours.lru, theirs.map(|theirs| theirs.lru)),
@@ -125,7 +129,7 @@ async fn ours(pages: &[u32]) -> anyhow::Result<HitRatios> {
 
 /// Runs the trace through `libcachesim`. Returns `None` if it isn't installed.
 async fn theirs(pages: &[u32]) -> anyhow::Result<Option<HitRatios>> {
-    let Some(program) = process::peer("peer-libcachesim") else { return Ok(None) };
+    let Some(program) = process::peer(SIMULATOR) else { return Ok(None) };
     let (folder, mut text) = (tempfile::tempdir()?, String::new());
     pages.iter().try_for_each(|page| writeln!(text, "{page}"))?;
     let trace = folder.path().join("pages");

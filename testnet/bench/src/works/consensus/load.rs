@@ -133,7 +133,7 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
     compare(report, base, [usual.row(AETHER, "knee-beside-bare-loop", &conditions, FIGURES[0])]);
     for (name, why) in [(MALACHITE, malachite.err()), (ETCD, etcd.err())] {
         if let Some(why) = why {
-            eprintln!("{WORK}: {name} is left out: {why}");
+            report.omit(name, &why);
             let row = Row::new(WORK, name, "knee-beside", FIGURES[0].1, None);
             report.push(row.under(&format!("left out: {why}")));
         }
@@ -151,7 +151,7 @@ pub(in crate::works) async fn measure_far(effort: Effort, conditions: &str, repo
     const METRIC: &str = "commands";
     let aether = Trial { is_far: true, ..Trial::usual(effort) };
     let malachite = best_malachite(aether).await;
-    let malachite = malachite.inspect_err(|why| eprintln!("{MALACHITE} is left out: {why}"));
+    let malachite = malachite.inspect_err(|why| report.omit(MALACHITE, why));
     let subjects = [Subject::Aether].into_iter().chain(malachite.ok());
     let runs = |subject| Runs::new(distance::WORK, Trial { subject, ..aether });
     let mut all: Vec<_> = subjects.map(runs).collect();

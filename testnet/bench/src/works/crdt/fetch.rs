@@ -46,7 +46,7 @@ async fn keys(effort: Effort, report: &mut Report) {
     if peer(IROH_DOCS).is_some() {
         all.push(runs(Subject::IrohDocs));
     } else {
-        eprintln!("{WORK}: iroh-docs is left out: testnet/peers/build.sh {IROH_DOCS} builds it");
+        report.omit(IROH_DOCS, "it isn't built; testnet/peers/build.sh builds it");
         let row = Row::new(WORK, "iroh-docs", "fetch-keys", RATE.1, None);
         // The goal has its row and no verdict, since this workload succeeds without peers.
         let goal = Some(format!("{WORK}/{}", row.metric));
