@@ -12,6 +12,7 @@ mod sensors;
 mod sessions;
 mod titles;
 mod todo;
+mod unit;
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -19,6 +20,9 @@ use std::{
     sync::mpsc,
     time::Duration,
 };
+
+// The modules of `titles` look for these here.
+use self::unit::{v1, v2};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

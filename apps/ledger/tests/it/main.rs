@@ -21,3 +21,7 @@ mod strict;
 mod supply;
 mod testbed;
 mod upgrades;
+mod years;
+
+// These modules are shared with the simulation of groups, and look for each other here.
+use self::years::{admission, group, liar, member};

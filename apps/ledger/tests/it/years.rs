@@ -1,25 +1,22 @@
 //! Simulates years of a club's ledger: machines fail permanently and are replaced by election,
 //! disks are restored from old backups, keys are lost, and payments continue throughout.
 //!
-//! Run with `cargo test --release -p aether-ledger --test years`. `AETHER_SEEDS` sets the number of
-//! runs, and `AETHER_SEED` replays one.
-
-#![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
+//! `AETHER_SEEDS` sets the number of runs, and `AETHER_SEED` replays one.
 
 #[path = "../../../../consensus/tests/sim/admission.rs"]
-mod admission;
+pub(crate) mod admission;
 mod audit;
 #[path = "../../../../consensus/tests/sim/checks.rs"]
 #[expect(dead_code, reason = "not all are waited for here")]
 mod checks;
 #[path = "../../../../consensus/tests/sim/group.rs"]
 #[expect(dead_code, reason = "nobody lies here")]
-mod group;
+pub(crate) mod group;
 #[path = "../../../../consensus/tests/sim/liar.rs"]
 #[expect(dead_code, reason = "nobody lies here")]
-mod liar;
+pub(crate) mod liar;
 #[path = "../../../../consensus/tests/sim/member.rs"]
-mod member;
+pub(crate) mod member;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -129,9 +126,10 @@ fn members<'a>(world: &'a World<Cluster>, nodes: &'a [usize]) -> impl Iterator<I
 
 #[test]
 fn a_ledger_is_kept_for_years_while_machines_die_and_are_replaced() {
-    let test = "a_ledger_is_kept_for_years_while_machines_die_and_are_replaced";
+    let test = "years::a_ledger_is_kept_for_years_while_machines_die_and_are_replaced";
     let names = ["an epoch ended", "voted after a crash"];
-    Runner::new("aether-ledger", test).target("years").seeds(3).sometimes(&names).run(|mut run| {
+    let runner = Runner::new("aether-ledger", test).target("--test it");
+    runner.seeds_up_to(3).sometimes(&names).run(|mut run| {
         let nodes = VALIDATORS + DEATHS;
         let limits = Limits {
             nodes: nodes..=nodes,
