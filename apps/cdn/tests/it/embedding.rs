@@ -84,7 +84,6 @@ async fn routes_keep_their_paths_extensions_and_upgrades_under_the_cache() {
     check(routes().layer(EdgeCache::default().layer())).await;
 }
 
-#[cfg(feature = "mesh")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_keep_them_under_an_edge() {
     let (one, _) = crate::edges::TestEdge::new("cdn routes", None).await;

@@ -4,49 +4,31 @@
 
 mod addresses;
 mod attacks;
-#[cfg(feature = "hosting")]
 mod certificates;
-#[cfg(feature = "compression")]
 mod compression;
-#[cfg(feature = "mesh")]
 mod conditions;
-#[cfg(feature = "mesh")]
 mod disk;
-#[cfg(feature = "dns")]
 mod dns;
-#[cfg(feature = "mesh")]
 mod edges;
 mod embedding;
-#[cfg(feature = "mesh")]
 mod histories;
-#[cfg(feature = "hosting")]
 mod hosted;
-#[cfg(feature = "hosting")]
 mod hosting;
-#[cfg(feature = "mesh")]
 mod loops;
 mod origins;
 mod privacy;
 mod proxying;
-#[cfg(feature = "hosting")]
 mod publishing;
-#[cfg(feature = "mesh")]
 mod purges;
-#[cfg(feature = "hosting")]
 mod readiness;
-#[cfg(feature = "mesh")]
 mod released;
-#[cfg(feature = "mesh")]
 mod rule_privacy;
-#[cfg(feature = "mesh")]
 mod served;
 mod serving;
-#[cfg(feature = "mesh")]
 mod sites;
 mod slices;
 mod slow;
 mod small_frames;
-#[cfg(feature = "mesh")]
 mod tampering;
 mod uploads;
 mod visitors;
