@@ -62,7 +62,7 @@ fn show(person: &mut Person) -> BTreeMap<String, u64> {
 #[test]
 fn four_are_killed_at_once_and_nothing_is_lost_or_counted_twice() {
     let kills = std::env::var("AETHER_KILLS").ok().map(|kills| kills.parse().unwrap());
-    let kills: u64 = kills.unwrap_or(2);
+    let kills: u64 = kills.unwrap_or(aether_checks::size(1, 2));
     let folder = tempfile::tempdir().unwrap();
     let folders: Vec<PathBuf> =
         (0..COUNTERS).map(|place| folder.path().join(place.to_string())).collect();

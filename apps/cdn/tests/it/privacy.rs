@@ -17,8 +17,6 @@ use rand_chacha::{
 
 use crate::{request, response};
 
-/// The number of seeds, unless `AETHER_SEEDS` overrides it.
-const SEEDS: u64 = 10;
 /// The number of exchanges per seed. Requests are sent two at a time.
 const EXCHANGES: usize = 1000;
 
@@ -113,7 +111,8 @@ async fn visit(
 async fn no_visitor_sees_anything_of_another() {
     let options = Options { memory: 1 << 20, ..Options::default() };
     let mut hits = 0;
-    let seeds = std::env::var("AETHER_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    let usual = aether_checks::size(3, 10);
+    let seeds = std::env::var("AETHER_SEEDS").map_or(usual, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         let application = Application(Arc::new(Mutex::new(ChaCha8Rng::seed_from_u64(seed))));
         let mut cache = EdgeCache::new(options);

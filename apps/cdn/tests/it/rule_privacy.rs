@@ -96,7 +96,8 @@ async fn no_pair_of_rules_shares_more_or_less_than_it_says() {
     let pairs = rules.clone().flat_map(|first| rules.clone().map(move |second| [first, second]));
     let identities = ["", "cookie: a=b", "authorization: a"];
     let pairs = pairs.filter(|[((first, _), _), ((second, _), _)]| first < second);
-    for (round, pair) in pairs.enumerate() {
+    // Every fourth pair still has each pair of patterns, and each pair of kinds.
+    for (round, pair) in pairs.enumerate().step_by(aether_checks::size(4, 1)) {
         for ((pattern, _), kind) in pair {
             edge.set_path_rule(rule_of(pattern, kind)).await.unwrap();
         }
@@ -130,7 +131,8 @@ async fn a_new_prohibition_holds_for_spellings_that_were_stored_before() {
     edge.set_path_rule(rule_of("*.json", Kind::Lifetime)).await.unwrap();
     let paths = ["/my/a.json", "//my/a.json", "/./my/a.json", "/MY/a.json", "/my%2Fa.json"];
     for path in paths {
-        text(&edge, path, "x-who: ann").await;
+        assert_eq!(text(&edge, path, "x-who: ann").await, "ann", "{path}");
+        assert_eq!(text(&edge, path, "x-who: bob").await, "ann", "{path} wasn't stored");
     }
     edge.set_rule("/my/", Some("no-store")).await.unwrap();
     for path in paths {

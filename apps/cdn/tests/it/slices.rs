@@ -148,11 +148,12 @@ async fn a_crowd_that_wants_parts_of_a_small_file_is_two_to_the_origin() {
     assert_eq!(origin.asked(), 2);
 }
 
-#[cfg(feature = "mesh")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edges_take_a_large_file_from_each_other() {
     const LARGE: u64 = (32 << 20) + 7;
-    let film = bytes::Bytes::from_iter((0..LARGE).map(|at| b'a' + (at % 23) as u8));
+    let period = "abcdefghijklmnopqrstuvw";
+    let film = bytes::Bytes::from(period.repeat(LARGE as usize / period.len() + 1));
+    let film = film.slice(..LARGE as usize);
     let served = film.clone();
     let asked = Arc::new(std::sync::Mutex::new(Vec::new()));
     let log = asked.clone();

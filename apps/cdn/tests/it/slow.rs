@@ -130,6 +130,7 @@ async fn waiters_get_the_error_page_unless_it_is_private() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits 33 seconds, while the unit test of this has a shorter timeout"]
 async fn an_origin_that_is_slower_than_the_wait_for_it_still_renews_the_page() {
     let cache = EdgeCache::default();
     get(&cache, &MockOrigin::of(LATE, "old"), "/").await;
@@ -173,7 +174,6 @@ impl Origin for Slow {
     }
 }
 
-#[cfg(feature = "mesh")]
 mod edges {
     use std::collections::BTreeSet;
 

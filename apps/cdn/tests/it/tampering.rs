@@ -94,7 +94,8 @@ fn page(number: usize) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_many_pages_from_a_liar_no_wrong_byte_reaches_a_client() {
-    let count = std::env::var("AETHER_PAGES").map_or(1000, |count| count.parse().unwrap());
+    let usual = aether_checks::size(80, 1000);
+    let count = std::env::var("AETHER_PAGES").map_or(usual, |count| count.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
     for number in 0..count {
         std::fs::write(folder.path().join(number.to_string()), page(number)).unwrap();

@@ -15,9 +15,10 @@ use crate::support::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_shuffled_nonces_through_two_nodes_all_land() {
+async fn shuffled_nonces_through_two_nodes_all_land() {
+    let count = aether_checks::size(200, 1000);
     let members = Member::start("shuffled", 4, &config()).await;
-    let mut nonces: Vec<u64> = (0..1000).collect();
+    let mut nonces: Vec<u64> = (0..count).collect();
     nonces.sort_by_key(|nonce| keccak256(nonce.to_be_bytes()));
     // Each node gets runs of 25, so each waits for the other again and again.
     let half = |side| {
@@ -34,7 +35,8 @@ async fn a_thousand_shuffled_nonces_through_two_nodes_all_land() {
         let has_it =
             async || member.ask("eth_getBlockByNumber", json!([last, false])).await == block;
         until("the same block", has_it).await;
-        assert_eq!(member.ask("eth_getBalance", json!([address(9), last])).await, "0x3e8");
+        let balance = member.ask("eth_getBalance", json!([address(9), last])).await;
+        assert_eq!(balance, format!("{count:#x}"));
     }
 }
 

@@ -86,7 +86,7 @@ fn a_cell_that_cannot_be_compared_is_an_error() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(aether_checks::size(500, 2000)))]
     #[test]
     fn a_condition_is_read_back_as_it_prints(text in "[a'\" ]{1,4}[<=][a1'\" ,.=]{1,5}") {
         if let Ok(condition) = text.parse::<Condition>() {

@@ -210,7 +210,8 @@ async fn within_polls<T>(mut polls: u32, future: impl Future<Output = T>) -> Opt
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[expect(clippy::disallowed_methods, reason = "it shows how long something takes")]
 async fn an_id_is_found_among_many_payments() {
-    let many = std::env::var("AETHER_PAYMENTS").map_or(1_500, |many| many.parse().unwrap());
+    let usual = aether_checks::size(100, 1_500);
+    let many = std::env::var("AETHER_PAYMENTS").map_or(usual, |many| many.parse().unwrap());
     let (_node, group) = open().await;
     let mempool = Mempool::open(group.clone(), Bounds::default()).await.unwrap();
     let (key, chain) = (SecretKey::from_bytes([1; 32]), group.id());

@@ -26,6 +26,8 @@ fn all(chain: &Sandbox<Tokens>) -> impl Iterator<Item = Address> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(aether_checks::size(48, 256)))]
+
     #[test]
     fn nothing_is_made_or_lost(calls in vec(call(), 1..60)) {
         let prices = Prices { base: 1, ..Prices::default() };

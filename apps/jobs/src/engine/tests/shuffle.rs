@@ -9,7 +9,7 @@ fn reduce(job: &Fixture, output: &[u8]) -> Result<Report> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(aether_checks::size(8, 24)))]
 
     #[test]
     #[cfg_attr(windows, ignore = "needs Unix: runs cat")]

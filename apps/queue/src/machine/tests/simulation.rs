@@ -311,7 +311,8 @@ fn demand(most: u32, order: Order) -> Demand {
 
 #[test]
 fn random_histories_keep_the_invariants() {
-    let seeds = std::env::var("AETHER_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
+    let usual = aether_checks::size(10, 30);
+    let seeds = std::env::var("AETHER_SEEDS").map_or(usual, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let world = World::default();

@@ -239,7 +239,8 @@ impl Site {
 }
 
 fn each_seed(sizes: Range<u64>, test: impl Fn(&mut Site)) {
-    let seeds = std::env::var("AETHER_SEEDS").map_or(20, |count| count.parse().unwrap());
+    let usual = aether_checks::size(6, 20);
+    let seeds = std::env::var("AETHER_SEEDS").map_or(usual, |count| count.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         test(&mut Site::new(seed, sizes.clone()));
