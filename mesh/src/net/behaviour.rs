@@ -28,23 +28,16 @@ use crate::{
     streams,
 };
 
+/// The derive nests the handler of each field in that of the next. The time to compile them grows
+/// steeply with that depth, so the fields that carry little traffic are grouped.
 #[derive(NetworkBehaviour)]
 pub(crate) struct Behaviour {
-    // Limits come first, so that no other behaviour sees a refused connection. The rest are ordered
+    // Guards come first, so that no other behaviour sees a refused connection. The rest are ordered
     // by their number of protocols, fewest first, for speed: a connection lists all protocols on
     // every poll, and each protocol passes through all behaviours declared after its own.
-    pub(crate) limits: connection_limits::Behaviour,
-    pub(crate) memory: Toggle<memory_connection_limits::Behaviour>,
-    pub(crate) blocked: allow_block_list::Behaviour<BlockedPeers>,
-    pub(crate) mdns: Toggle<MeshMdns>,
-    pub(crate) upnp: Toggle<upnp::tokio::Behaviour>,
-    pub(crate) rendezvous_client: rendezvous::client::Behaviour,
-    pub(crate) rendezvous: Toggle<rendezvous::server::Behaviour>,
-    pub(crate) autonat_client: Toggle<autonat::v2::client::Behaviour>,
-    pub(crate) autonat_server: Toggle<autonat::v2::server::Behaviour>,
-    pub(crate) dcutr: Toggle<dcutr::Behaviour>,
-    pub(crate) relay: Toggle<relay::Behaviour>,
-    pub(crate) relay_client: relay::client::Behaviour,
+    pub(crate) guards: Guards,
+    pub(crate) discovery: Discovery,
+    pub(crate) nat: Nat,
     pub(crate) ping: pings::Behaviour,
     pub(crate) link_stream: link::stream::Behaviour,
     pub(crate) identify: identify::Behaviour,
@@ -52,6 +45,33 @@ pub(crate) struct Behaviour {
     pub(crate) link: request_response::Behaviour<Codec>,
     pub(crate) gossip: gossipsub::Behaviour,
     pub(crate) streams: streams::Behaviour,
+}
+
+/// The behaviours that refuse connections.
+#[derive(NetworkBehaviour)]
+pub(crate) struct Guards {
+    limits: connection_limits::Behaviour,
+    memory: Toggle<memory_connection_limits::Behaviour>,
+    pub(crate) blocked: allow_block_list::Behaviour<BlockedPeers>,
+}
+
+/// The behaviours that find a node's first peers.
+#[derive(NetworkBehaviour)]
+pub(crate) struct Discovery {
+    mdns: Toggle<MeshMdns>,
+    pub(crate) rendezvous_client: rendezvous::client::Behaviour,
+    rendezvous: Toggle<rendezvous::server::Behaviour>,
+}
+
+/// The behaviours of NAT traversal.
+#[derive(NetworkBehaviour)]
+pub(crate) struct Nat {
+    upnp: Toggle<upnp::tokio::Behaviour>,
+    pub(crate) autonat_client: Toggle<autonat::v2::client::Behaviour>,
+    autonat_server: Toggle<autonat::v2::server::Behaviour>,
+    dcutr: Toggle<dcutr::Behaviour>,
+    pub(crate) relay: Toggle<relay::Behaviour>,
+    relay_client: relay::client::Behaviour,
 }
 
 /// Returns the protocol version string with which identify announces the mesh.
@@ -96,15 +116,10 @@ impl Behaviour {
         let local = key.public().to_peer_id();
         let mesh = config.genesis.mesh_id();
         let internet = config.preset.is_internet();
-        let mdns = config.mdns.then(|| MeshMdns::new(&mesh, local)).transpose()?;
         Ok(Self {
-            limits: connection_limits::Behaviour::new(limits(config)),
-            memory: config
-                .limits
-                .max_memory
-                .map(memory_connection_limits::Behaviour::with_max_bytes)
-                .into(),
-            blocked: allow_block_list::Behaviour::default(),
+            guards: Guards::new(config),
+            discovery: Discovery::new(config, key)?,
+            nat: Nat::new(config, local, relay_client),
             identify: identify::Behaviour::new(
                 // Disable identify's cache, which would offer all of a peer's listen addresses for
                 // dialing, including loopback. A dial ends when any node answers, and on a loopback
@@ -141,18 +156,46 @@ impl Behaviour {
                 config.limits.max_streams,
                 internet,
             ),
-            mdns: mdns.into(),
-            relay_client,
-            relay: relay_server(local, config).into(),
-            dcutr: internet.then(|| dcutr::Behaviour::new(local)).into(),
-            autonat_client: internet.then(autonat::v2::client::Behaviour::default).into(),
-            autonat_server: internet.then(autonat::v2::server::Behaviour::default).into(),
-            upnp: internet.then(upnp::tokio::Behaviour::default).into(),
+        })
+    }
+}
+
+impl Guards {
+    fn new(config: &Config) -> Self {
+        let max_memory = config.limits.max_memory;
+        Self {
+            limits: connection_limits::Behaviour::new(limits(config)),
+            memory: max_memory.map(memory_connection_limits::Behaviour::with_max_bytes).into(),
+            blocked: allow_block_list::Behaviour::default(),
+        }
+    }
+}
+
+impl Discovery {
+    fn new(config: &Config, key: &identity::Keypair) -> Result<Self, io::Error> {
+        let local = key.public().to_peer_id();
+        let mesh = config.genesis.mesh_id();
+        Ok(Self {
+            mdns: config.mdns.then(|| MeshMdns::new(&mesh, local)).transpose()?.into(),
             rendezvous_client: rendezvous::client::Behaviour::new(key.clone()),
-            rendezvous: (config.roles.rendezvous || internet)
+            rendezvous: (config.roles.rendezvous || config.preset.is_internet())
                 .then(|| rendezvous::server::Behaviour::new(rendezvous::server::Config::default()))
                 .into(),
         })
+    }
+}
+
+impl Nat {
+    fn new(config: &Config, local: PeerId, relay_client: relay::client::Behaviour) -> Self {
+        let internet = config.preset.is_internet();
+        Self {
+            upnp: internet.then(upnp::tokio::Behaviour::default).into(),
+            autonat_client: internet.then(autonat::v2::client::Behaviour::default).into(),
+            autonat_server: internet.then(autonat::v2::server::Behaviour::default).into(),
+            dcutr: internet.then(|| dcutr::Behaviour::new(local)).into(),
+            relay: relay_server(local, config).into(),
+            relay_client,
+        }
     }
 }
 

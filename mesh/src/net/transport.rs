@@ -26,14 +26,15 @@ mod tcp_options;
 mod throttle;
 mod unsent;
 
-use std::{io, time::Duration};
+use std::{error::Error, io, time::Duration};
 
-use futures::future::Either;
 use libp2p::{
-    PeerId, Transport as _,
+    PeerId, Transport,
     core::{
+        Negotiated,
         muxing::StreamMuxerBox,
         transport::{Boxed, MemoryTransport, OrTransport, upgrade::Version},
+        upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade, UpgradeInfo},
     },
     identity, noise, quic, relay, tcp, websocket,
 };
@@ -41,8 +42,14 @@ use prometheus_client::registry::Registry;
 
 pub use self::tcp_options::tcp_congestion_control;
 use self::{
-    close_timeout::CloseTimeout, delay::Delay, end_streams::EndStreams, multiplexer::Yamux,
-    peer_check::PeerCheck, reloading_dns::ReloadingDns, security::Security, tcp_first::TcpFirst,
+    close_timeout::CloseTimeout,
+    delay::Delay,
+    end_streams::EndStreams,
+    multiplexer::Yamux,
+    peer_check::PeerCheck,
+    reloading_dns::ReloadingDns,
+    security::{Security, Socket},
+    tcp_first::TcpFirst,
     unsent::LimitedSocket,
 };
 pub(crate) use self::{hearing::Hearing, peer_check::WrongPeer};
@@ -57,6 +64,11 @@ const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum streams that a peer may have open on a connection, on either transport.
 const MAX_STREAMS: usize = 256;
+
+// Each layer is boxed: nested transports have huge types, which are slow to compile.
+type Sockets = Boxed<Box<dyn Socket>>;
+type Unsecured = Negotiated<Box<dyn Socket>>;
+type Connections = Boxed<(PeerId, StreamMuxerBox)>;
 
 /// A node's handles on what arrives over its connections.
 #[derive(Clone, Debug, Default)]
@@ -73,49 +85,27 @@ pub(crate) fn build(
     config: &Config,
     Reception { delay, hearing }: Reception,
     registry: &mut Registry,
-) -> Result<Boxed<(PeerId, StreamMuxerBox)>, io::Error> {
+) -> Result<Connections, io::Error> {
     let noise = noise::Config::new(key).map_err(io::Error::other)?;
     let for_bulk = config.preset.is_internet();
     let tcp = || {
-        let sockets = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-        sockets.map(move |socket, _| LimitedSocket::new(tcp_options::apply(socket), for_bulk))
+        let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
+        tcp.map(move |socket, _| LimitedSocket::new(tcp_options::apply(socket), for_bulk))
     };
-    let web = websocket::Config::new(ReloadingDns::new(tcp(), dns.clone()))
-        .upgrade(Version::V1)
-        .authenticate(noise.clone())
-        .multiplex(Yamux)
-        .timeout(UPGRADE_TIMEOUT);
-    let streams = tcp()
-        .map(move |socket, _| delay.wrap(socket))
-        .upgrade(Version::V1)
-        .authenticate(Security::new(key, noise.clone())?)
-        .multiplex(Yamux)
-        .timeout(UPGRADE_TIMEOUT);
-    let memory = OrTransport::new(MemoryTransport::new(), relay)
-        .upgrade(Version::V1)
-        .authenticate(noise)
-        .multiplex(Yamux)
-        .timeout(UPGRADE_TIMEOUT);
+    let web = websocket::Config::new(ReloadingDns::new(tcp(), dns.clone()));
+    let web = upgrade(sockets(web), noise.clone());
+    let streams = sockets(tcp().map(move |socket, _| delay.wrap(socket)));
+    let streams = upgrade(streams, Security::new(key, noise.clone())?);
+    let memory = upgrade(sockets(OrTransport::new(MemoryTransport::new(), relay)), noise);
     let quic = quic::tokio::Transport::new(quic_config(key, &config.limits))
-        .map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)));
-    let direct = OrTransport::new(quic, streams).map(|either, _| match either {
-        Either::Left(quic) => quic,
-        Either::Right((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
-    });
-    let named = ReloadingDns::new(direct, dns.clone());
-    let wrapped = OrTransport::new(memory, web).map(|either, _| match either {
-        Either::Left((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
-        Either::Right((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
-    });
+        .map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)))
+        .boxed();
+    let named = ReloadingDns::new(either(quic, streams), dns.clone()).boxed();
     // The DNS transport comes last, because it accepts any address and fails too late for another
     // transport to be tried.
-    let all = OrTransport::new(wrapped, named).map(|either, _| either.into_inner()).boxed();
+    let all = either(either(memory, web), named);
     #[cfg(feature = "bench")]
-    let all = if config.is_plain {
-        OrTransport::new(plain(key), all).map(|either, _| either.into_inner()).boxed()
-    } else {
-        all
-    };
+    let all = if config.is_plain { either(plain(key), all) } else { all };
     let all = match admission {
         None => all,
         Some(admission) => all
@@ -133,16 +123,38 @@ pub(crate) fn build(
     Ok(if config.preset.is_internet() { checked } else { TcpFirst::new(checked).boxed() })
 }
 
+fn sockets<T>(transport: T) -> Sockets
+where
+    T: Transport<Output: Socket, Error: Send + Sync, Dial: Send, ListenerUpgrade: Send>,
+    T: Send + Unpin + 'static,
+{
+    transport.map(|socket, _| Box::new(socket) as Box<dyn Socket>).boxed()
+}
+
+/// Authenticates and multiplexes each socket.
+fn upgrade<H, S, E>(sockets: Sockets, handshake: H) -> Connections
+where
+    H: InboundConnectionUpgrade<Unsecured, Output = (PeerId, S), Error = E, Future: Send>,
+    H: OutboundConnectionUpgrade<Unsecured, Output = (PeerId, S), Error = E, Future: Send>,
+    H: UpgradeInfo<Info = &'static str, InfoIter: IntoIterator<IntoIter: Send>>,
+    H: Clone + Send + Unpin + 'static,
+    S: Socket,
+    E: Error + Send + Sync + 'static,
+{
+    let secured = sockets.upgrade(Version::V1).authenticate(handshake);
+    secured.multiplex(Yamux).timeout(UPGRADE_TIMEOUT).boxed()
+}
+
+/// Uses the first of two transports that supports an address.
+fn either(first: Connections, second: Connections) -> Connections {
+    OrTransport::new(first, second).map(|either, _| either.into_inner()).boxed()
+}
+
 /// Builds multiplexed plaintext TCP, for benchmarks.
 #[cfg(feature = "bench")]
-fn plain(key: &identity::Keypair) -> Boxed<(PeerId, StreamMuxerBox)> {
+fn plain(key: &identity::Keypair) -> Connections {
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-    let streams = tcp
-        .upgrade(Version::V1)
-        .authenticate(libp2p::plaintext::Config::new(key))
-        .multiplex(Yamux)
-        .timeout(UPGRADE_TIMEOUT);
-    streams.map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer))).boxed()
+    upgrade(sockets(tcp), libp2p::plaintext::Config::new(key))
 }
 
 fn quic_config(key: &identity::Keypair, limits: &Limits) -> quic::Config {

@@ -52,11 +52,11 @@ impl Network {
 
     fn deny_peer(&mut self, peer: PeerId) {
         self.dialer.ban(peer);
-        self.swarm.behaviour_mut().blocked.block_peer(peer);
+        self.swarm.behaviour_mut().guards.blocked.block_peer(peer);
     }
 
     fn allow_peer(&mut self, peer: PeerId) {
         self.dialer.unban(&peer);
-        self.swarm.behaviour_mut().blocked.unblock_peer(peer);
+        self.swarm.behaviour_mut().guards.blocked.unblock_peer(peer);
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     discovery::mdns::Discovered,
     metrics::Reason,
     net::{
-        behaviour::{identify_protocol, link_protocol},
+        behaviour::{DiscoveryEvent, NatEvent, identify_protocol, link_protocol},
         transport::WrongPeer,
     },
 };
@@ -101,14 +101,18 @@ impl Network {
                 self.libp2p_metrics.record(&event);
                 self.on_ping(&event);
             }
-            BehaviourEvent::AutonatClient(event) => {
+            BehaviourEvent::Nat(NatEvent::AutonatClient(event)) => {
                 self.on_autonat_result(event.tested_addr, event.result.is_ok());
             }
-            BehaviourEvent::Mdns(Discovered(seen)) => self.on_discovered(seen.into_iter()),
-            BehaviourEvent::RendezvousClient(event) => self.on_rendezvous(event),
-            BehaviourEvent::Relay(event) => self.libp2p_metrics.record(&event),
-            BehaviourEvent::RelayClient(event) => self.on_relay_client(&event),
-            BehaviourEvent::Dcutr(event) => {
+            BehaviourEvent::Discovery(DiscoveryEvent::Mdns(Discovered(seen))) => {
+                self.on_discovered(seen.into_iter())
+            }
+            BehaviourEvent::Discovery(DiscoveryEvent::RendezvousClient(event)) => {
+                self.on_rendezvous(event)
+            }
+            BehaviourEvent::Nat(NatEvent::Relay(event)) => self.libp2p_metrics.record(&event),
+            BehaviourEvent::Nat(NatEvent::RelayClient(event)) => self.on_relay_client(&event),
+            BehaviourEvent::Nat(NatEvent::Dcutr(event)) => {
                 self.libp2p_metrics.record(&event);
                 if let Ok(connection) = event.result {
                     self.on_punched(event.remote_peer_id, connection);

@@ -93,7 +93,7 @@ impl Network {
         };
         let Some(own) = self.swarm.listeners().find(is_observed).cloned() else { return };
         let event = FromSwarm::NewExternalAddrCandidate(NewExternalAddrCandidate { addr: &own });
-        self.swarm.behaviour_mut().autonat_client.on_swarm_event(event);
+        self.swarm.behaviour_mut().nat.autonat_client.on_swarm_event(event);
     }
 
     /// Handles the result of a peer's attempt to reach one of this node's addresses.
@@ -224,7 +224,7 @@ impl Network {
         let behaviour = self.swarm.behaviour_mut();
         let mode = if is_public { kad::Mode::Server } else { kad::Mode::Client };
         behaviour.kad.set_mode(Some(mode));
-        if let Some(relay) = behaviour.relay.as_mut() {
+        if let Some(relay) = behaviour.nat.relay.as_mut() {
             let status = if relays { relay::Status::Enable } else { relay::Status::Disable };
             relay.set_status(Some(status));
         }
