@@ -29,6 +29,9 @@
 #[doc(no_inline)]
 pub use autosurgeon::{Hydrate, Reconcile};
 
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub use crate::documents::diff_tokens;
 pub use crate::documents::proto::{
     ChangeHash, Kind,
     anchor::{Anchor, Bias},

@@ -40,6 +40,8 @@ mod task;
 #[cfg(test)]
 #[cfg(feature = "net")]
 mod tests;
+#[cfg(feature = "net")]
+mod tokens;
 
 #[cfg(feature = "net")]
 pub use self::{
@@ -51,4 +53,5 @@ pub use self::{
     handle::{ChangeError, Document, DocumentError, Missed, PatchEvent, Patches},
     history::Revision,
     lanes::{Lane, LaneError, LastingLane},
+    tokens::diff_tokens,
 };

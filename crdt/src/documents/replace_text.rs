@@ -23,7 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use similar::{DiffTag, TextDiff};
+use similar::{DiffTag, DiffableStr as _};
 
 use super::{
     ChangeError, Document, DocumentError,
@@ -35,6 +35,7 @@ use super::{
         view::{View, ViewError},
         weight::DEFAULT_LIMIT,
     },
+    tokens::diff_tokens,
 };
 
 /// Maximum operations per edit. Together with any pending operations, they fit in one change.
@@ -364,12 +365,13 @@ fn deadline() -> Instant {
 
 /// Diffs by line, refining to words where the lines are similar.
 fn diff_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
-    let lines = TextDiff::configure().deadline(deadline).diff_lines(from, to);
+    let old_lines = from.tokenize_lines();
+    let new_lines = to.tokenize_lines();
     let mut hunks = Vec::new();
     let mut at = 0;
-    for op in lines.ops() {
-        let old: Vec<&str> = op.old_range().filter_map(|line| lines.old_slice(line)).collect();
-        let new: Vec<&str> = op.new_range().filter_map(|line| lines.new_slice(line)).collect();
+    for op in diff_tokens(&old_lines, &new_lines, deadline) {
+        let old = &old_lines[op.old_range()];
+        let new = &new_lines[op.new_range()];
         if op.tag() == DiffTag::Equal {
             at += length(&old.concat());
             continue;
@@ -377,7 +379,7 @@ fn diff_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
         let pairs: Vec<(String, String)> = match old.len() == new.len() {
             // With equal line counts, compare line by line: usually only some values in each line
             // have changed.
-            true => old.iter().zip(new).map(|(old, new)| ((*old).into(), new.into())).collect(),
+            true => old.iter().zip(new).map(|(&old, &new)| (old.into(), new.into())).collect(),
             false => vec![(old.concat(), new.concat())],
         };
         let mut old_rest = String::new();
@@ -410,11 +412,10 @@ fn length(text: &str) -> usize {
 fn diff_words(at: usize, old: &str, new: &str, deadline: Instant) -> Option<Vec<Hunk>> {
     let old_words = words(old);
     let new_words = words(new);
-    let diff = TextDiff::configure().deadline(deadline).diff_slices(&old_words, &new_words);
     let mut hunks = Vec::new();
     let mut begin = at;
     let mut alike = 0;
-    for op in diff.ops() {
+    for op in diff_tokens(&old_words, &new_words, deadline) {
         let was = old_words[op.old_range()].concat();
         match op.tag() {
             DiffTag::Equal => alike += length(&was),

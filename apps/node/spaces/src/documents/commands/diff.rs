@@ -1,9 +1,13 @@
 //! Line-based diffs between two texts.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{
+    fmt::Write as _,
+    time::{Duration, Instant},
+};
 
+use aether_crdt::document::diff_tokens;
 use aether_node_frame::terminal::output;
-use similar::{ChangeTag, TextDiff};
+use similar::{ChangeTag, DiffableStr as _, group_diff_ops, udiff::UnifiedHunkHeader};
 
 /// The time limit for computing a diff, after which an approximation is used.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -19,7 +23,10 @@ const PLAIN: &str = "\u{1b}[0m";
 /// Returns a unified diff with `around` lines of context, or an empty string if the texts are
 /// equal. Control characters are escaped.
 pub(super) fn difference(from: &str, to: &str, around: usize, is_coloured: bool) -> String {
-    let diff = TextDiff::configure().timeout(TIMEOUT).diff_lines(from, to);
+    let old = from.tokenize_lines();
+    let new = to.tokenize_lines();
+    #[expect(clippy::disallowed_methods, reason = "the limit on diffing is in real time")]
+    let steps = diff_tokens(&old, &new, Instant::now() + TIMEOUT);
     let mut text = String::new();
     let mut line = |colour: &str, line: &str| {
         // Writing into a string never fails.
@@ -28,9 +35,9 @@ pub(super) fn difference(from: &str, to: &str, around: usize, is_coloured: bool)
             false => writeln!(text, "{line}"),
         };
     };
-    for hunk in diff.unified_diff().context_radius(around).iter_hunks() {
-        line(CYAN, &hunk.header().to_string());
-        for change in hunk.iter_changes() {
+    for hunk in group_diff_ops(steps, around).iter().filter(|hunk| !hunk.is_empty()) {
+        line(CYAN, &UnifiedHunkHeader::new(hunk).to_string());
+        for change in hunk.iter().flat_map(|step| step.iter_changes(&old, &new)) {
             let (colour, sign) = match change.tag() {
                 ChangeTag::Delete => (RED, '-'),
                 ChangeTag::Insert => (GREEN, '+'),
