@@ -2,9 +2,12 @@
 
 mod socket;
 
-use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
-use aether_listener::{Accepted, Listener, Stop, Tls, http::Guard};
+use aether_listener::{
+    Accepted, Listener, Stop, Tls,
+    http::{Connection, Guard},
+};
 use axum::{
     body::{Body, to_bytes},
     extract::{FromRequestParts as _, Request, WebSocketUpgrade, ws::WebSocket},
@@ -12,8 +15,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use futures::future::{BoxFuture, FutureExt as _};
-use hyper::{body::Incoming, service::service_fn};
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
@@ -120,18 +122,11 @@ impl Server {
     ) {
         // A WebSocket comes back to this task, so that it stays within the listener's limits.
         let (upgrades, mut upgraded) = mpsc::channel(1);
-        let server = self.clone();
-        let client = accepted.clone();
-        let service = service_fn(move |request| {
-            client.set_established();
-            server.clone().answer(request, upgrades.clone()).map(Ok::<_, Infallible>)
+        let connection = Connection::new(stream, accepted.stopping(), move |request| {
+            accepted.set_established();
+            self.clone().answer(request, upgrades.clone())
         });
-        let builder = aether_listener::http::builder();
-        let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-        let stop = accepted.stopping();
-        let served =
-            aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
-        if let Err(error) = Box::pin(served).await {
+        if let Err(error) = connection.serve(aether_listener::http::builder()).await {
             tracing::debug!(peer = %accepted.peer(), %error, "connection failed");
         }
         if let Some((socket, rpc)) = upgraded.recv().await {

@@ -18,10 +18,8 @@ mod watch;
 
 use std::{convert::Infallible, fmt, future::pending, io::Cursor, net::SocketAddr, sync::Arc};
 
-use aether_listener::{Accepted, Listener, Stop, Tls};
+use aether_listener::{Accepted, Listener, Stop, Tls, http::Connection};
 use futures::future::BoxFuture;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use serde_json::json;
 use tokio::{
     io::{self, AsyncRead, AsyncReadExt as _, AsyncWrite},
@@ -131,31 +129,26 @@ impl Door {
         // Clients cancel many calls at once when they shut down or time out.
         http2.max_pending_accept_reset_streams(MAX_STREAMS as usize);
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let service = service_fn(|request| {
-            accepted.set_established();
-            let answer = routes::route((self.store)(), scheme, local, accepted.clone(), request);
-            async move { Ok::<_, Infallible>(answer.await) }
-        });
         let (reader, writer) = io::split(stream);
         let reader = await_preface(reader, accepted).await.ok()?;
         let is_http2 = reader.get_ref().0.get_ref().len() == PREFACE_LEN;
         // gRPC clients fail over only if they can't connect, so HTTP/2 is disabled while there is
         // no running store. HTTP/1 clients get an error message.
         let store = (self.store)().ok().filter(|store| store.0.group.status().is_ok());
-        if store.is_none() {
-            builder = builder.http1_only();
-        }
+        let has_store = store.is_some();
         let writer = if is_http2 { Batching::on(writer) } else { Batching::off(writer) };
-        let stream = TokioIo::new(io::join(authority::FixAuthority::new(reader), writer));
+        let stream = io::join(authority::FixAuthority::new(reader), writer);
         let stop = async {
             tokio::select! {
                 () = accepted.stopping() => {}
                 Some(_) = async { store?.stopped().await; Some(()) } => {}
             }
         };
-        let connection = builder.serve_connection(stream, service);
-        let served =
-            aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
+        let connection = Connection::new(stream, stop, |request| {
+            accepted.set_established();
+            routes::route((self.store)(), scheme, local, accepted.clone(), request)
+        });
+        let served = if has_store { connection.serve(builder) } else { connection.serve_http1() };
         served
             .await
             .inspect_err(|error| tracing::debug!(%error, "etcd client connection failed"))

@@ -1,5 +1,6 @@
 //! Shared code for HTTP/1.1 and HTTP/2 servers.
 
+mod connection;
 mod guard;
 
 use std::{
@@ -13,7 +14,7 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 
-pub use self::guard::Guard;
+pub use self::{connection::Connection, guard::Guard};
 
 /// Timeout for reading an HTTP/1.1 request head, including idle time before the request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::{BoxFuture, FutureExt as _};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -129,7 +130,7 @@ impl Listener {
             let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
             let accepted = Accepted::new(Arc::clone(&self.shared), peer);
             let serving = protocol(stream, accepted.clone());
-            connections.spawn(serving, accepted, files, self.greeting_timeout);
+            connections.spawn(serving.map(drop).boxed(), accepted, files, self.greeting_timeout);
         }
         drop(self.socket);
         self.shared.is_stopping.send_replace(true);
@@ -209,19 +210,18 @@ struct Newcomer {
 impl Connections {
     fn spawn(
         &mut self,
-        serving: impl Future + Send + 'static,
+        serving: BoxFuture<'static, ()>,
         accepted: Accepted,
         files: Files,
         greeting_timeout: Duration,
     ) {
         let number = self.next_number;
         self.next_number += 1;
-        let serving = Box::pin(serving);
         let overdue = overdue(accepted.clone(), greeting_timeout);
         let task = self.tasks.spawn(async move {
             let _files = files;
             tokio::select! {
-                _ = serving => {}
+                () = serving => {}
                 () = overdue => {}
             }
             number

@@ -1,10 +1,10 @@
 //! A gateway's connections and limits, which don't depend on the application.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use aether_listener::{
     Accepted, Listener, Stop, Tls,
-    http::{Guard, drive, http1_builder, refusal},
+    http::{Connection, Guard, refusal},
 };
 use axum::{
     Router,
@@ -13,12 +13,9 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use futures::future::{BoxFuture, FutureExt as _};
-use hyper::{
-    body::Incoming,
-    service::{Service as _, service_fn},
-};
-use hyper_util::{rt::TokioIo, service::TowerToHyperService};
+use futures::future::BoxFuture;
+use hyper::{body::Incoming, service::Service as _};
+use hyper_util::service::TowerToHyperService;
 use serde_json::json;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -71,14 +68,11 @@ impl Server {
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         accepted: &Accepted,
     ) {
-        let client = accepted.clone();
-        let service = service_fn(move |request| {
-            client.set_established();
-            self.clone().answer(request).map(Ok::<_, Infallible>)
+        let connection = Connection::new(stream, accepted.stopping(), move |request| {
+            accepted.set_established();
+            self.clone().answer(request)
         });
-        let connection = http1_builder().serve_connection(TokioIo::new(stream), service);
-        let served = drive(connection, accepted.stopping(), |open| open.graceful_shutdown());
-        if let Err(error) = Box::pin(served).await {
+        if let Err(error) = connection.serve_http1().await {
             tracing::debug!(peer = %accepted.peer(), %error, "connection failed");
         }
     }

@@ -2,15 +2,14 @@
 
 use std::convert::Infallible;
 
-use aether_listener::{Accepted, tls::Certificates};
+use aether_listener::{Accepted, http::Connection, tls::Certificates};
+use aether_task::JoinSet;
 use axum::{extract::Request, response::Response};
-use futures::future::BoxFuture;
-use hyper::{body::Incoming, service::service_fn};
-use hyper_util::rt::TokioIo;
+use futures::future::{BoxFuture, FutureExt as _};
+use hyper::body::Incoming;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{mpsc, watch},
-    task::JoinSet,
 };
 
 use super::Shutdown;
@@ -72,11 +71,11 @@ impl Upgrades {
 pub async fn serve_http<F>(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     accepted: &Accepted,
-    answer: impl Fn(Request<Incoming>) -> F,
+    answer: impl Fn(Request<Incoming>) -> F + Send,
 ) where
     F: Future<Output = Result<Response, Infallible>> + Send + 'static,
 {
-    let answer = |request| {
+    let answer = move |request| {
         accepted.set_established();
         answer(request)
     };
@@ -87,22 +86,18 @@ pub async fn serve_http<F>(
 pub async fn serve_http_until<F>(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: impl std::fmt::Display,
-    stop: impl Future<Output = ()>,
-    answer: impl Fn(Request<Incoming>) -> F,
+    stop: impl Future<Output = ()> + Send,
+    answer: impl Fn(Request<Incoming>) -> F + Send,
 ) where
     F: Future<Output = Result<Response, Infallible>> + Send + 'static,
 {
     let (upgrades, mut upgraded) = mpsc::channel(1);
-    let service = service_fn(move |mut request: Request<Incoming>| {
+    let stop = stop.shared();
+    let connection = Connection::new(stream, stop.clone(), move |mut request| {
         request.extensions_mut().insert(Upgrades(upgrades.clone()));
-        answer(request)
+        answer(request).map(|Ok(response)| response)
     });
-    let builder = aether_listener::http::http1_builder();
-    let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
-    let stop = futures::FutureExt::shared(stop);
-    let served =
-        aether_listener::http::drive(connection, stop.clone(), |open| open.graceful_shutdown());
-    if let Err(error) = served.await {
+    if let Err(error) = connection.serve_http1().await {
         tracing::debug!(%peer, %error, "connection failed");
     }
     tokio::select! {
