@@ -104,7 +104,7 @@ fn size(run: &mut Run) -> (usize, usize) {
 }
 
 fn runner(test: &str) -> Runner {
-    Runner::new("aether-mesh-consensus", test).seeds(12)
+    Runner::new("aether-mesh-consensus", test).seeds_up_to(12)
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn a_group_agrees_though_everything_fails_and_rests_when_nothing_is_asked() {
 #[test]
 fn a_group_agrees_though_some_lie() {
     let names = ["voted after a crash", "a view was nullified", "evidence"];
-    runner("a_group_agrees_though_some_lie").seeds(24).sometimes(&names).run(|mut run| {
+    runner("a_group_agrees_though_some_lie").seeds_up_to(24).sometimes(&names).run(|mut run| {
         let (validators, most) = size(&mut run);
         let scenario = Scenario::draw(&mut run.draw, &limits(validators));
         let mut cluster = Cluster::new(validators, 0);
@@ -162,7 +162,7 @@ fn a_group_agrees_though_some_lie() {
 #[test]
 fn a_group_agrees_though_its_validators_change() {
     let names = ["an epoch ended", "voted after a crash", "a view was nullified"];
-    runner("a_group_agrees_though_its_validators_change").seeds(24).sometimes(&names).run(
+    runner("a_group_agrees_though_its_validators_change").seeds_up_to(24).sometimes(&names).run(
         |mut run| {
             let nodes = 5 + run.draw.below(5);
             let scenario = Scenario::draw(&mut run.draw, &limits(nodes));

@@ -211,7 +211,7 @@ impl Trial {
 
 fn search(test: &str, trouble: Trouble, sometimes: &[&'static str]) {
     Runner::new("aether-mesh-consensus", &format!("raft::{test}"))
-        .seeds(40)
+        .seeds_up_to(40)
         .sometimes(&[&SOMETIMES, sometimes].concat())
         .run(|run| Trial::new(run).run(trouble));
 }
@@ -237,7 +237,7 @@ fn a_group_agrees_though_disks_are_wiped_or_restored() {
 #[test]
 fn replicas_that_differ_halt() {
     Runner::new("aether-mesh-consensus", "raft::replicas_that_differ_halt")
-        .seeds(40)
+        .seeds_up_to(40)
         .sometimes(&["a log differed", "a state differed"])
         .run(|run| Trial::new(run).run_broken());
 }

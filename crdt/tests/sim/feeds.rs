@@ -268,7 +268,7 @@ impl Subject for SpaceSim {
 fn what_was_written_is_held_by_all() {
     let demanded = ["entry refused", "session ended in peace"];
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "feeds::what_was_written_is_held_by_all");
-    runner.seeds(24).sometimes(&demanded[..1]).run(|mut run| {
+    runner.seeds_up_to(24).sometimes(&demanded[..1]).run(|mut run| {
         let limits = Limits { nodes: 2..=6, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let sim = SpaceSim::new(scenario.nodes, None);
@@ -294,7 +294,7 @@ fn honest_replicas_agree_though_a_writer_forks_and_lies() {
         env!("CARGO_PKG_NAME"),
         "feeds::honest_replicas_agree_though_a_writer_forks_and_lies",
     );
-    runner.seeds(24).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(24).sometimes(&demanded).run(|mut run| {
         let limits = Limits { nodes: 3..=6, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let liar = NodeId(run.draw.below(scenario.nodes));

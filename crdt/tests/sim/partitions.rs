@@ -219,7 +219,7 @@ fn nothing_is_lost_while_members_come_and_go() {
     let demanded = ["copy dropped", "hint taken", "frost ended", "write held by a quorum"];
     let name = "partitions::nothing_is_lost_while_members_come_and_go";
     let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
-    runner.seeds(12).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(12).sometimes(&demanded).run(|mut run| {
         let (scenario, partitioning) = scenario(&mut run);
         let sim = MapSim::new(scenario.nodes, partitioning);
         let mut world = world(run, scenario, &sim);
@@ -257,7 +257,7 @@ fn quorums_meet_while_the_members_stay() {
     let demanded = ["read after a write", "read repaired", "read at quorum refused"];
     let name = "partitions::quorums_meet_while_the_members_stay";
     let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
-    runner.seeds(12).sometimes(&demanded[..1]).run(|mut run| {
+    runner.seeds_up_to(12).sometimes(&demanded[..1]).run(|mut run| {
         let (mut scenario, partitioning) = scenario(&mut run);
         // The members discover each other before faults start.
         let begin = Duration::from_secs(20);

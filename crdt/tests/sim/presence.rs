@@ -100,7 +100,7 @@ fn all_show_the_same(world: &World<PresenceSim>) -> bool {
 fn everybody_sees_who_is_there_and_nobody_else() {
     let names = ["spoke after a crash", "saw somebody", "saw somebody go"];
     Runner::new("aether-crdt", "everybody_sees_who_is_there_and_nobody_else")
-        .seeds(20)
+        .seeds_up_to(20)
         .sometimes(&names)
         .run(|mut run| {
             let scenario = Scenario::draw(&mut run.draw, &Limits::default());

@@ -181,7 +181,7 @@ fn history(run: Run) -> Outcome {
 #[test]
 fn no_remaining_members_edit_is_lost() {
     Runner::new(env!("CARGO_PKG_NAME"), "no_remaining_members_edit_is_lost")
-        .seeds(40)
+        .seeds_up_to(40)
         .regressions(&[185, 1464, 2595])
         .sometimes(&["copied", "left for good", "several removed", "added field"])
         .run(history);
@@ -190,7 +190,7 @@ fn no_remaining_members_edit_is_lost() {
 #[test]
 fn no_edit_is_lost_in_a_private_space() {
     Runner::new(env!("CARGO_PKG_NAME"), "no_edit_is_lost_in_a_private_space")
-        .seeds(12)
+        .seeds_up_to(12)
         .sometimes(&["copied", "several removed"])
         .run(|run| {
             SETTING.set(Setting::Private);

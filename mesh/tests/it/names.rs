@@ -160,7 +160,7 @@ fn connections_ever(node: &Node) -> u64 {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: finds interfaces in /sys")]
 async fn nodes_on_one_network_find_their_own_mesh_by_mdns() {
     if !has_lan() {
-        eprintln!("skipped: mDNS needs a network interface beside loopback");
+        aether_checks::omit("mesh/mdns", "mDNS needs a network interface beside loopback");
         return;
     }
     // Unique names, in case this test runs twice on the same network.

@@ -276,7 +276,7 @@ fn revocations_reach_everybody_and_members_are_renewed() {
         env!("CARGO_PKG_NAME"),
         "access::revocations_reach_everybody_and_members_are_renewed",
     );
-    runner.seeds(24).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(24).sometimes(&demanded).run(|mut run| {
         let heals = Time::from_millis(60_000);
         let limits = Limits { nodes: 4..=8, heals, ..Limits::streams() };
         let lying = run.draw.chance(0.5);

@@ -211,7 +211,7 @@ fn hostile() {
         "sim: restart",
     ];
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "blobs::hostile");
-    runner.seeds(40).sometimes(&demanded).run(|run| {
+    runner.seeds_up_to(40).sometimes(&demanded).run(|run| {
         let heals = Time::from_millis(20_000);
         let limits = Limits { nodes: 2..=9, heals, ..Limits::streams() };
         let (mut world, subject) = world(run, &limits, true);
@@ -228,7 +228,7 @@ fn hostile() {
 #[test]
 fn calm() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "blobs::calm");
-    runner.seeds(16).sometimes(&["shared the work"]).run(|run| {
+    runner.seeds_up_to(16).sometimes(&["shared the work"]).run(|run| {
         let schedules = Vec::new();
         let heals = Time::from_millis(1);
         let limits = Limits { nodes: 3..=9, heals, schedules, ..Limits::streams() };
@@ -255,7 +255,7 @@ fn calm() {
 #[test]
 fn resumed() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "blobs::resumed");
-    runner.seeds(16).sometimes(&["resumed", "sim: unsynced write lost"]).run(|mut run| {
+    runner.seeds_up_to(16).sometimes(&["resumed", "sim: unsynced write lost"]).run(|mut run| {
         let schedules = Vec::new();
         let heals = Time::from_millis(1);
         let limits = Limits { nodes: 3..=3, heals, schedules, ..Limits::streams() };

@@ -258,7 +258,7 @@ fn workload(world: &mut World<Services>, subject: &Services, until: Time) {
 fn hostile() {
     let demanded = ["forged", "malformed", "service searched for", "sim: restart"];
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "directory::hostile");
-    runner.seeds(24).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(24).sometimes(&demanded).run(|mut run| {
         let base = if run.draw.chance(0.5) { Limits::streams() } else { Limits::default() };
         let heals = Time::from_millis(45_000);
         let limits = Limits { nodes: 2..=7, heals, ..base };
@@ -314,7 +314,7 @@ fn ends_in_time() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "directory::ends_in_time");
     let demanded =
         ["sim: message lost", "killed", "drained", "ended", "death noticed by the roster"];
-    runner.seeds(24).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(24).sometimes(&demanded).run(|mut run| {
         let lossy = run.draw.chance(0.5);
         let base = Limits::default();
         let max_loss = if lossy { base.max_loss } else { 0.0 };
@@ -365,7 +365,7 @@ fn ends_in_time() {
 #[test]
 fn bounds() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "directory::bounds");
-    runner.seeds(16).sometimes(&["announcement left out", "forged"]).run(|run| {
+    runner.seeds_up_to(16).sometimes(&["announcement left out", "forged"]).run(|run| {
         let heals = Time::from_millis(30_000);
         let limits = Limits { nodes: 3..=7, heals, ..Limits::streams() };
         let config = Config {

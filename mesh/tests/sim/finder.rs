@@ -158,7 +158,7 @@ fn watch(world: &mut World<Finders>, subject: &Finders) -> Rc<RefCell<Seen>> {
 fn few_of_many_answer() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "finder::few_of_many_answer");
     let demanded = ["many holders", "one holder", "nobody holds it"];
-    runner.seeds(16).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(16).sometimes(&demanded).run(|mut run| {
         let nodes = 2 + run.draw.below(298);
         let holders = match run.draw.below(4) {
             0 => 0,
@@ -198,7 +198,7 @@ fn few_of_many_answer() {
 fn hostile() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "finder::hostile");
     let demanded = ["fault", "searched for records", "sim: message lost"];
-    runner.seeds(12).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(12).sometimes(&demanded).run(|mut run| {
         let limits = Limits { nodes: 4..=12, ..Limits::default() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let (nodes, heals) = (scenario.nodes, scenario.heals);

@@ -27,7 +27,7 @@ fn load(per_second: u64) -> Load {
 }
 
 fn runner(test: &str) -> Runner {
-    Runner::new(env!("CARGO_PKG_NAME"), test).seeds(10)
+    Runner::new(env!("CARGO_PKG_NAME"), test).seeds_up_to(10)
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn each_call_ends_once_and_in_time() {
         "unavailable",
     ];
     runner("each_call_ends_once_and_in_time")
-        .seeds(30)
+        .seeds_up_to(30)
         .regressions(&[137])
         .sometimes(&demanded)
         .run(|mut run: Run| {

@@ -133,7 +133,7 @@ fn sessions_hold() {
         "lost",
     ];
     Runner::new(env!("CARGO_PKG_NAME"), "sessions::sessions_hold")
-        .seeds(60)
+        .seeds_up_to(60)
         .sometimes(&demanded)
         .run(|run| ends::Pair::new(run).run());
 }
@@ -141,7 +141,7 @@ fn sessions_hold() {
 #[test]
 fn liars_only_hurt_themselves() {
     Runner::new(env!("CARGO_PKG_NAME"), "sessions::liars_only_hurt_themselves")
-        .seeds(60)
+        .seeds_up_to(60)
         .sometimes(&["blamed", "endured", "a reply", "an item", "a call began", "wasn't read"])
         .run(byzantine::run);
 }

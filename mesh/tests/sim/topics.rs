@@ -303,7 +303,7 @@ fn hostile() {
         "topic waited for a reader",
     ];
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::hostile");
-    runner.seeds(40).sometimes(&demanded).run(|mut run| {
+    runner.seeds_up_to(40).sometimes(&demanded).run(|mut run| {
         let limits = if run.draw.chance(0.3) { Limits::streams() } else { Limits::default() };
         let heals = Time::from_millis(20_000);
         let limits = Limits { heals, ..limits };
@@ -325,7 +325,7 @@ fn hostile() {
 #[test]
 fn bad_network() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::bad_network");
-    runner.seeds(20).sometimes(&["envelope repaired by the link"]).run(|mut run| {
+    runner.seeds_up_to(20).sometimes(&["envelope repaired by the link"]).run(|mut run| {
         let heals = Time::from_millis(15_000);
         let limits = Limits { heals, schedules: Vec::<Schedule>::new(), ..Limits::default() };
         let lying = run.draw.chance(0.3);
@@ -347,7 +347,7 @@ fn bad_network() {
 #[test]
 fn away() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::away");
-    runner.seeds(2).sometimes(&["envelope repaired by the link"]).run(|run| {
+    runner.seeds_up_to(2).sometimes(&["envelope repaired by the link"]).run(|run| {
         let leaves = Time::ZERO + SETTLED;
         let returns = leaves + Duration::from_secs(13 * 60);
         let others = Fault::Partition(vec![vec![NodeId(0), NodeId(1)]]);
@@ -376,7 +376,7 @@ fn away() {
 #[test]
 fn wrong_clock() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::wrong_clock");
-    runner.seeds(4).sometimes(&["wrong clock told"]).run(|run| {
+    runner.seeds_up_to(4).sometimes(&["wrong clock told"]).run(|run| {
         let ahead = Duration::from_secs(3600);
         let clocks = [(NodeId(0), Clock { ahead, ..Clock::TRUE })];
         let scenario = Scenario { clocks: clocks.into(), ..Scenario::calm(4) };

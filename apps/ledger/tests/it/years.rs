@@ -8,7 +8,7 @@ pub(crate) mod admission;
 mod audit;
 #[path = "../../../../consensus/tests/sim/checks.rs"]
 #[expect(dead_code, reason = "not all are waited for here")]
-mod checks;
+pub(crate) mod checks;
 #[path = "../../../../consensus/tests/sim/group.rs"]
 #[expect(dead_code, reason = "nobody lies here")]
 pub(crate) mod group;

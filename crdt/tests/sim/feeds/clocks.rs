@@ -13,7 +13,8 @@ const MAX_DELAY: Duration = Duration::from_secs(120);
 fn a_clock_that_was_ahead_shuts_nobody_out() {
     let demanded = ["own entries wait", "others' entries wait", "own clock found ahead"];
     let name = "feeds::clocks::a_clock_that_was_ahead_shuts_nobody_out";
-    Runner::new(env!("CARGO_PKG_NAME"), name).seeds(24).sometimes(&demanded).run(|mut run| {
+    let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
+    runner.seeds_up_to(24).sometimes(&demanded).run(|mut run| {
         let limits = Limits { nodes: 2..=4, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let sim = SpaceSim::new(scenario.nodes, None);

@@ -9,7 +9,8 @@ use super::*;
 fn who_was_off_while_a_space_was_compacted_shows_what_others_show() {
     let demanded = ["discarded payloads dropped"];
     let name = "feeds::compacted::who_was_off_while_a_space_was_compacted_shows_what_others_show";
-    Runner::new(env!("CARGO_PKG_NAME"), name).seeds(24).sometimes(&demanded).run(|mut run| {
+    let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
+    runner.seeds_up_to(24).sometimes(&demanded).run(|mut run| {
         let limits = Limits { nodes: 2..=5, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let sim = SpaceSim { is_owned: true, ..SpaceSim::new(scenario.nodes, None) };

@@ -156,7 +156,7 @@ fn end(world: &mut World<SpaceSim>, sim: &SpaceSim, heals: Time) {
 
 fn members_come_and_go(name: &str, with_liar: bool, demanded: &[&'static str]) {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
-    runner.seeds(24).sometimes(demanded).run(|mut run| {
+    runner.seeds_up_to(24).sometimes(demanded).run(|mut run| {
         let limits = Limits { nodes: 3..=6, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let liar = with_liar.then(|| NodeId(1 + run.draw.below(scenario.nodes - 1)));

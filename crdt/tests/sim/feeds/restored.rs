@@ -29,7 +29,7 @@ fn a_restored_disk_makes_nobody_fork() {
     let demanded = ["old disk begins a new feed", "copy was current"];
     let runner =
         Runner::new(env!("CARGO_PKG_NAME"), "feeds::restored::a_restored_disk_makes_nobody_fork");
-    runner.seeds(24).sometimes(&demanded[..1]).run(|mut run| {
+    runner.seeds_up_to(24).sometimes(&demanded[..1]).run(|mut run| {
         let limits = Limits { nodes: 2..=4, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let sim = SpaceSim::new(scenario.nodes, None);

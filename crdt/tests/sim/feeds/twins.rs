@@ -54,7 +54,7 @@ const TURNS: usize = 4;
 #[test]
 fn what_two_nodes_with_one_key_write_is_kept() {
     let name = "feeds::twins::what_two_nodes_with_one_key_write_is_kept";
-    Runner::new(env!("CARGO_PKG_NAME"), name).seeds(24).sometimes(&["twin found"]).run(
+    Runner::new(env!("CARGO_PKG_NAME"), name).seeds_up_to(24).sometimes(&["twin found"]).run(
         |mut run| {
             let limits = Limits { nodes: 3..=5, ..Limits::streams() };
             let scenario = Scenario::draw(&mut run.draw, &limits);

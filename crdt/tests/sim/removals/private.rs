@@ -246,7 +246,7 @@ fn history(run: Run) -> Outcome {
 #[test]
 fn the_expelled_read_nothing_new_and_members_agree() {
     Runner::new(env!("CARGO_PKG_NAME"), "the_expelled_read_nothing_new_and_members_agree")
-        .seeds(12)
+        .seeds_up_to(12)
         // In 2314 a removal pins a fork. In the others a third branch evicts a removal.
         .regressions(&[894, 1844, 2314, 5227, 8892])
         .sometimes(&["discarded", "forked", "kept from a former reader", "newcomer"])

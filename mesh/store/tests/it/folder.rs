@@ -183,8 +183,8 @@ fn a_missing_permission_is_named_with_what_to_do() {
         fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o500)).unwrap();
         let data = folder.path().join("data");
         if rustix::process::geteuid().is_root() {
-            // Permissions don't apply to root.
             Store::open(&data, Options::default()).unwrap();
+            aether_checks::omit("store/permissions", "file permissions don't apply to root");
         } else {
             let error = refused(&data).to_string();
             assert!(error.contains(&data.display().to_string()), "{error}");

@@ -473,5 +473,5 @@ fn in_years_all_who_should_be_in_are_and_nobody_else() {
     let demanded =
         ["admin away", "disk restored", "laptop stolen", "let in again", "node locked out"];
     let test = "access::years::in_years_all_who_should_be_in_are_and_nobody_else";
-    Runner::new(env!("CARGO_PKG_NAME"), test).seeds(2).sometimes(&demanded).run(live);
+    Runner::new(env!("CARGO_PKG_NAME"), test).seeds_up_to(2).sometimes(&demanded).run(live);
 }

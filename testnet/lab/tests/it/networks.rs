@@ -1,7 +1,6 @@
 //! Nodes on separate virtual hosts, with default settings and one seed address.
 //!
-//! With `AETHER_NETWORKS` set, the tests use the full repetition and node counts passed to `full`.
-//! Otherwise they are scaled down to take a minute.
+//! With `AETHER_NETWORKS` or `FULL_SIZE=1` set, the tests use the larger counts passed to `full`.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "real nodes take real time")]
@@ -20,6 +19,7 @@ use std::{
     io::{BufRead as _, BufReader, Write as _},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::{Arc, Mutex},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -27,27 +27,27 @@ use std::{
 use aether_lab::hosts::{Host, World};
 use serde_json::Value;
 
-use crate::tour::aether;
+use crate::programs::aether;
 
 /// A deadline that only a bug exceeds.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 const FULL: &str = "AETHER_NETWORKS";
 
-/// Chooses a count: `full` if `AETHER_NETWORKS` is set, otherwise `short`.
+/// Chooses a count: `full` in a long run, otherwise `short`.
 fn full(full: usize, short: usize) -> usize {
-    if env::var_os(FULL).is_some() { full } else { short }
+    if env::var_os(FULL).is_some() { full } else { aether_checks::size(short, full) }
 }
 
 /// Reports that a test is skipped. A full run must skip nothing.
-fn skip(reason: &str) {
+fn skip(name: &str, reason: &str) {
     assert!(env::var_os(FULL).is_none(), "{FULL} is set, but this test can't run: {reason}");
-    eprintln!("nothing tried: {reason}");
+    aether_checks::omit(name, reason);
 }
 
 /// Returns `None` if namespaces can't be created, in which case the test is skipped.
 fn world() -> Option<World> {
-    World::new().inspect_err(|error| skip(&error.to_string())).ok()
+    World::new().inspect_err(|error| skip("lab/namespaces", &error.to_string())).ok()
 }
 
 fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
@@ -207,7 +207,8 @@ fn public(world: &mut World, folder: &Path) -> (Node, String) {
 /// A subscriber that collects a topic's messages.
 struct Reader {
     process: Child,
-    reading: JoinHandle<Vec<(Instant, String)>>,
+    reading: JoinHandle<()>,
+    read: Arc<Mutex<Vec<(Instant, String)>>>,
 }
 
 impl Reader {
@@ -221,9 +222,17 @@ impl Reader {
         // The command prints a line once it has subscribed.
         BufReader::new(process.stderr.take().unwrap()).read_line(&mut String::new()).unwrap();
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
-        let reading =
-            thread::spawn(move || lines.map(|line| (Instant::now(), line.unwrap())).collect());
-        Self { process, reading }
+        let read = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::clone(&read);
+        let reading = thread::spawn(move || {
+            lines.for_each(|line| shared.lock().unwrap().push((Instant::now(), line.unwrap())));
+        });
+        Self { process, reading, read }
+    }
+
+    /// Returns the lines that have arrived so far, with their times.
+    fn so_far(&self) -> Vec<(Instant, String)> {
+        self.read.lock().unwrap().clone()
     }
 
     /// Stops reading. The process on the host is killed when the world is dropped.
@@ -234,9 +243,9 @@ impl Reader {
 
     /// Returns all received lines with their arrival times.
     fn finish(mut self) -> Vec<(Instant, String)> {
-        let read = self.reading.join().unwrap();
+        self.reading.join().unwrap();
         let _ = self.process.wait();
-        read
+        self.read.lock().unwrap().clone()
     }
 }
 

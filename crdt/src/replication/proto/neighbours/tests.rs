@@ -144,8 +144,11 @@ fn a_node_that_all_visit_at_once_keeps_connections_free() {
     for node in 1..40 {
         mesh.open(node, node, Some(0));
     }
+    let mut visitors = BTreeSet::new();
     for _ in 0..30 {
         mesh.step();
         assert!(mesh.links[0].len() <= 24, "{:?}", mesh.links[0]);
+        visitors.extend(mesh.links[0].iter().copied());
     }
+    assert!(visitors.len() > mesh.max_links, "too few to fill all links: {visitors:?}");
 }

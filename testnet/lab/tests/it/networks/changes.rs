@@ -1,7 +1,10 @@
 //! Networks that change during traffic, and peers that disappear.
 
 use std::{
-    fs, thread,
+    fs,
+    io::Write as _,
+    process::Stdio,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -35,27 +38,36 @@ fn two_homes_go_on_talking_when_their_networks_change() {
     let bob_id = bob.id();
     until("a link", || ann.is_relayed(&bob_id));
     let rounds = full(10, 1);
-    let (count, pause) = (rounds * 200, Duration::from_millis(200));
-    let reader = Reader::start(&bob, "news", count);
+    let reader = Reader::start(&bob, "news", 1 << 20);
+    let mut writer = ann.command(&["topic", "publish", "news", "--wait", "1"]);
+    let mut writer = writer.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut count = 0;
+    // Publishes for so many seconds, and if there is a path, until new lines arrive too.
+    let mut talk = |seconds: usize, has_path: bool| {
+        let end = Instant::now() + Duration::from_secs(seconds as u64);
+        let earlier = count;
+        until("new lines", || {
+            writeln!(writer.stdin.as_ref().unwrap(), "line {count}").unwrap();
+            count += 1;
+            (Instant::now() >= end && (!has_path || reader.so_far().len() > earlier)).then_some(())
+        });
+    };
     let begun = Instant::now();
-    let paths = thread::scope(|scope| {
-        scope.spawn(|| publish(&ann, "news", "line", count, pause));
-        let mut paths = Vec::new();
-        for _ in 0..rounds {
-            thread::sleep(Duration::from_secs(2));
-            world.move_home(&hosts[0]).unwrap();
-            paths.push(Instant::now());
-            // The old connections must time out before the missed messages are requested.
-            thread::sleep(Duration::from_secs(23));
-            world.cut(&hosts[1]).unwrap();
-            thread::sleep(Duration::from_secs(5));
-            world.heal(&hosts[1]).unwrap();
-            paths.push(Instant::now());
-            thread::sleep(Duration::from_secs(10));
-        }
-        paths
-    });
-    let read = reader.finish();
+    let mut paths = Vec::new();
+    for _ in 0..rounds {
+        talk(2, true);
+        world.move_home(&hosts[0]).unwrap();
+        paths.push(Instant::now());
+        talk(full(23, 0), true);
+        world.cut(&hosts[1]).unwrap();
+        talk(5, false);
+        world.heal(&hosts[1]).unwrap();
+        paths.push(Instant::now());
+        talk(full(10, 0), true);
+    }
+    assert!(writer.wait().unwrap().success());
+    let read = until("all lines", || Some(reader.so_far()).filter(|read| read.len() >= count));
+    reader.stop();
     let times: Vec<Instant> = read.iter().map(|(at, _)| *at).collect();
     let silence = silence(begun, &times, &paths);
     eprintln!("{rounds} moves and cuts: the longest silence with a path is {silence:?}");

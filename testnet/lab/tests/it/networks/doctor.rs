@@ -131,9 +131,9 @@ fn a_doctor_looks_around_where_no_node_runs() {
     assert_eq!((code, &found["ok"]), (Some(0), &Value::Bool(true)), "{found:#}");
     let reach = finding(&found, "reach")["says"].as_str().unwrap();
     assert!(reach.contains("port-preserving NAT"), "{found:#}");
-    finds(&office, &seeds, "ports");
-    // Each of these waits for answers that never come.
+    // Each of these waits until its time is up.
     thread::scope(|scope| {
+        scope.spawn(|| finds(&office, &seeds, "ports"));
         scope.spawn(|| finds(&no_udp, &[seeds[0].clone(), by(&seeds[0], "tcp/4001")], "udp"));
         scope.spawn(|| finds(&no_seed, &[by(&seeds[1], "tcp/4001")], "peers"));
         finds(&only_https, &[by(&seeds[0], "tcp/443"), by(&seeds[1], "tcp/4001")], "firewall");

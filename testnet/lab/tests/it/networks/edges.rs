@@ -52,7 +52,7 @@ fn each_visitor_gets_a_near_edge_that_is_alive() {
         .count()
         < 3
     {
-        return super::skip("unbound, dig and /dev/net/tun are needed");
+        return super::skip("lab/regions", "unbound, dig and /dev/net/tun are needed");
     }
     let (folder, mut edges) = (tempfile::tempdir().unwrap(), Vec::<Node>::new());
     let regions = [(); 3].map(|()| (world.public().unwrap(), world.public().unwrap()));
@@ -111,7 +111,7 @@ fn each_visitor_gets_a_near_edge_that_is_alive() {
 
 /// Prints the latency of cache misses. This edge owns a third of the requested URLs.
 fn time_misses(visitor: &Host, edge: &str) {
-    let urls = format!("http://{edge}/page?[1-{}]", full(60, 15));
+    let urls = format!("http://{edge}/page?[1-{}]", full(60, 3));
     let args = ["-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{time_starttransfer}\\n", &urls];
     let mut times: Vec<f64> =
         output(visitor, "curl", &args).lines().map(|it| it.parse().unwrap()).collect();

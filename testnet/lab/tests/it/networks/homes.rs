@@ -27,12 +27,12 @@ fn share_space(ann: &Node, bob: &Node) {
 
 /// Exercises every feature among three nodes behind home routers and one public node.
 fn do_all(folder: &Path, public: &Node, [ann, bob, cleo]: [&Node; 3]) {
-    let count = full(1000, 100);
+    let count = full(1000, 20);
     let reader = Reader::start(bob, "news", count);
     publish(ann, "news", "line", count, Duration::ZERO);
     assert_eq!(missing(&reader.finish(), &["line"], count), [""; 0]);
 
-    share_blob(folder, ann, bob, full(64, 4));
+    share_blob(folder, ann, bob, full(64, 1));
 
     // A node that stores no part of a partitioned map calls a service on the nodes that do.
     ann.run(&["pmap", "create", "stock", "--partitions", "4"]);

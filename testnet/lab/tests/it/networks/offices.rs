@@ -79,7 +79,7 @@ fn an_office_behind_one_address_is_not_punished_for_it() {
     until_known(&nodes);
     // Five minutes in a full run, otherwise a few seconds.
     let pause = Duration::from_millis(full(10_000, 200) as u64);
-    all_read(&nodes, nodes.len(), 30, pause);
+    all_read(&nodes, nodes.len(), full(30, 10), pause);
     let scores = nodes.iter().flat_map(Node::peers).filter_map(|peer| peer["score"].as_f64());
     let lowest = scores.reduce(f64::min).expect("somebody is connected");
     eprintln!("{} nodes behind one address: the lowest score is {lowest}", hosts.len());
@@ -91,13 +91,13 @@ fn an_office_behind_one_address_is_not_punished_for_it() {
 fn nodes_on_one_network_find_each_other_without_an_address() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let hosts = world.site(&[], full(50, 5) as u8).unwrap();
+    let hosts = world.site(&[], full(50, 3) as u8).unwrap();
     let args = ["--preset", "lan"];
     let mut nodes = start_all(&hosts, folder.path(), &args);
     until_known(&nodes);
-    all_read(&nodes, 5, 20, Duration::ZERO);
+    all_read(&nodes, full(5, 3), 20, Duration::ZERO);
     inject_faults(&mut world, &mut nodes, folder.path(), &args);
-    all_read(&nodes, 5, 20, Duration::ZERO);
+    all_read(&nodes, full(5, 3), 20, Duration::ZERO);
 }
 
 #[test]

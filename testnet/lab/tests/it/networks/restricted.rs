@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use aether_lab::hosts::{Ip, Nat};
 
-use super::{Node, Reader, missing, public, publish, sh, until, world};
+use super::{Node, Reader, full, missing, public, publish, sh, until, world};
 
 /// Checks that two nodes receive each other's messages, and that one can fetch a file from the
 /// other, which requires a connection between them.
@@ -17,11 +17,12 @@ fn check_exchange(folder: &Path, [one, other]: [&Node; 2]) {
         assert_eq!(missing(&reader.finish(), &["line"], 20), [""; 0]);
     }
     let (file, copy) = (folder.join("file"), folder.join("copy"));
-    fs::write(&file, vec![7; 3 << 20]).unwrap();
+    let size = full(3, 1) << 20;
+    fs::write(&file, vec![7; size]).unwrap();
     let blob = one.run(&["blob", "add", file.to_str().unwrap()]);
     let blob = blob.split_whitespace().next().expect("a blob has an id");
     other.run(&["blob", "get", blob, copy.to_str().unwrap()]);
-    assert_eq!(fs::read(&copy).unwrap().len(), 3 << 20);
+    assert_eq!(fs::read(&copy).unwrap().len(), size);
 }
 
 #[test]

@@ -221,10 +221,12 @@ fn half_of_an_admins_removal_proves_nothing() {
 #[test]
 fn an_expelled_member_with_refused_writes_falls_nearly_silent() {
     let [mut founder, _, mut me] = team(Mode::Granted, Role::Writer);
-    write(&mut me).unwrap();
+    let refused = write(&mut me).unwrap();
     change(&mut founder, ME, Access::Remove);
     let mut pair = Pair::connect(&mut founder, &mut me);
     pair.run(300);
+    assert!(pair.problems(1).contains(&Warning::Expelled), "{:?}", pair.problems(1));
+    assert!(!has(pair.nodes[0], &refused));
     pair.sent = 0;
     pair.run(3600);
     assert!(pair.sent <= 60, "{} messages in an hour", pair.sent);
