@@ -52,12 +52,10 @@ use std::{
 use aether_crdt::{Map, Space};
 use aether_mesh::{Client, Node, PeerId, ServiceHandle};
 use aether_store::Keyspace;
+use aether_task::JoinSet;
 use futures::future::join_all;
 use http::HeaderValue;
-use tokio::{
-    sync::{Notify, watch},
-    task::JoinSet,
-};
+use tokio::sync::{Notify, watch};
 use tracing::Instrument as _;
 
 #[cfg(feature = "hosting")]

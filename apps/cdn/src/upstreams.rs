@@ -17,10 +17,11 @@ use aether_mesh::proto::service::balancer::{
     AttemptId, Balancer, BreakerState, Call, CallId, Config, Decision, Ended, Hedge, Input,
     InstanceId, Listed, Outcome, Output, Target, View,
 };
+use aether_task::JoinSet;
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use http::{HeaderValue, Request, Response, Uri, uri::PathAndQuery};
 use lru::LruCache;
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::sync::mpsc;
 
 use crate::{
     body::{Body, Failure},

@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use aether_consensus::{Genesis, Group, OpenError, Options, SubmitError, sharing::SharingTask};
 use aether_mesh::Node;
+use aether_task::JoinSet;
 use alloy_primitives::Bytes;
 use futures::future::BoxFuture;
-use tokio::{task::JoinSet, time::timeout};
+use tokio::time::timeout;
 
 use crate::{
     config::{ChainConfig, ConfigError},

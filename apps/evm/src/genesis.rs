@@ -259,7 +259,7 @@ impl Chain {
         let collect = move |rows: &dyn ReadRows| GenesisFile::of_state(&vm, rows);
         let file = match self.group().reader().await {
             Ok(reader) => {
-                let task = tokio::task::spawn_blocking(move || reader.read(|view| collect(view)));
+                let task = aether_task::spawn_blocking(move || reader.read(|view| collect(view)));
                 task.await.map_err(|error| SubmitError::Read { reason: error.to_string() })??
             }
             // A halted member hands out no reader, and has no votes that a long query could delay.

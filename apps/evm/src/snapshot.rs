@@ -51,7 +51,7 @@ impl Snapshot {
         ask: impl FnOnce(&View<'_>) -> T + Send + 'static,
     ) -> Result<T, SubmitError> {
         let reader = self.reader.clone();
-        let task = tokio::task::spawn_blocking(move || reader.read(ask));
+        let task = aether_task::spawn_blocking(move || reader.read(ask));
         task.await.unwrap_or_else(|error| Err(SubmitError::Read { reason: error.to_string() }))
     }
 }

@@ -14,6 +14,7 @@ use aether_consensus::{
     },
 };
 use aether_mesh::Node;
+use aether_task::Spawn as _;
 use bytes::Bytes;
 use futures::{Stream, stream};
 use prost::Message as _;
@@ -96,7 +97,7 @@ impl<R: Read + Seek> Parts<R> {
         R: Send + 'static,
     {
         let (sender, parts) = mpsc::channel(2);
-        runtime.spawn_blocking(move || {
+        runtime.spawn_blocking_task(move || {
             std::iter::from_fn(|| self.next().transpose())
                 .try_for_each(|part| sender.blocking_send(part).ok())
         });
@@ -187,7 +188,7 @@ impl Store {
             return Err(Error::Incomplete);
         }
         let (sender, mut chunks) = mpsc::channel(2);
-        self.0.runtime.spawn_blocking(move || {
+        self.0.runtime.spawn_blocking_task(move || {
             // The last chunk is sent only if every row was read, so a partial backup fails
             // verification.
             let end = snapshot.read(|view| write(view, &sender)).map_err(Error::from).transpose();
@@ -214,7 +215,7 @@ impl Store {
         if Self::list(node).await?.iter().any(|known| known == name) {
             return Err(OpenError::Exists { name: name.to_owned() }.into());
         }
-        let checked = node.runtime().spawn_blocking(move || Backup::check(file)).await;
+        let checked = node.runtime().spawn_blocking_task(move || Backup::check(file)).await;
         let backup = checked.map_err(|_| OpenError::Closed)??;
         Self::restore_over(node, (name, voters), backup, options).await
     }

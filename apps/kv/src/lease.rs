@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use aether_mesh::Clock;
-use tokio::{sync::watch, task::JoinSet};
+use aether_task::JoinSet;
+use tokio::sync::watch;
 
 use crate::{
     error::Error,

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use aether_task::Spawn as _;
 use bytes::Bytes;
 
 use crate::{
@@ -71,7 +72,7 @@ impl Drop for Claim {
             let is_own = self.queued_at.map(|revision| Compare::modified_at(key, revision));
             let is_own = is_own.unwrap_or_else(|| Compare::created_at(key, *token));
             let delete = TxnRequest::new([is_own], [RequestOp::delete(key)]);
-            self.store.0.runtime.spawn(async move { store.txn(delete).await.is_ok() });
+            self.store.0.runtime.spawn_task(async move { store.txn(delete).await.is_ok() });
         }
     }
 }
@@ -156,7 +157,8 @@ impl Store {
         let store = self.clone();
         let value = value.to_vec();
         let key = [name, format!("/{lease:x}").as_bytes()].concat();
-        let enqueued = self.0.runtime.spawn(async move { store.enqueue(key, value, lease).await });
+        let enqueued =
+            self.0.runtime.spawn_task(async move { store.enqueue(key, value, lease).await });
         let mut claim = enqueued.await.map_err(|_| aether_consensus::SubmitError::Closed)??;
         let Fence { key, token } = claim.fence.clone();
         loop {

@@ -12,9 +12,10 @@ use aether_mesh::{
     memory::Reservation,
     traces::{Span, SpanKind},
 };
+use aether_task::{JoinSet, Spawn as _};
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
-use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+use tokio::{runtime::Handle, sync::watch};
 use tracing::Instrument as _;
 
 #[cfg(feature = "door")]
@@ -497,7 +498,7 @@ impl Store {
         snapshot: Snapshot,
         read: impl FnOnce(&Snapshot) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let read = self.0.runtime.spawn_blocking(move || read(&snapshot)).await;
+        let read = self.0.runtime.spawn_blocking_task(move || read(&snapshot)).await;
         read.map_err(|_| SubmitError::Closed)?
     }
 }

@@ -175,8 +175,8 @@ impl<A: Application> Mempool<A> {
             reason = "the tasks end with the last handle, or with the group"
         )]
         drop((
-            tokio::spawn(running.instrument(span.clone())),
-            tokio::spawn(signatures.run(group.id(), asked).instrument(span)),
+            aether_task::spawn(running.instrument(span.clone())),
+            aether_task::spawn(signatures.run(group.id(), asked).instrument(span)),
         ));
         Ok(Self { group, verifier, sharing, requests })
     }

@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 use aether_core::Signature;
 use aether_ledger_client::{Transaction, TransactionId, Unsigned, internal::Batch};
 use aether_light::GroupId;
+use aether_task::spawn_blocking;
 use quick_cache::sync::Cache;
 use tokio::{
     sync::{mpsc, oneshot},
-    task::spawn_blocking,
     time::{MissedTickBehavior, interval},
 };
 

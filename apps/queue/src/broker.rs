@@ -18,8 +18,9 @@ use aether_consensus::{
 };
 use aether_core::PublicKey;
 use aether_mesh::{Closed, Node};
+use aether_task::{JoinSet, Spawn as _};
 use futures::future::BoxFuture;
-use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+use tokio::{runtime::Handle, sync::watch};
 use tracing::Instrument as _;
 
 pub use self::backup::{Backup, RestoreError};
@@ -411,7 +412,7 @@ impl Broker {
         let snapshot = self.snapshot().await?;
         let names = self.2;
         let scan =
-            self.0.runtime.spawn_blocking(move || snapshot.read(|view| names.show(view, ask)));
+            self.0.runtime.spawn_blocking_task(move || snapshot.read(|view| names.show(view, ask)));
         scan.await.map_err(|_| SubmitError::Closed)??
     }
 

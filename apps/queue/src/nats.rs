@@ -45,13 +45,13 @@ use std::{convert::Infallible, fmt, future::pending, sync::Arc};
 
 use aether_listener::{Accepted, Listener, Stop, Tls};
 use aether_mesh::{AcceptError, Node, ServeError};
+use aether_task::JoinSet;
 use futures::future::BoxFuture;
 use serde_json::json;
 use tokio::{
     io::AsyncWriteExt as _,
     net::{TcpListener, TcpStream},
     sync::watch,
-    task::JoinSet,
 };
 use tokio_rustls::rustls::ServerConfig;
 

@@ -128,7 +128,7 @@ impl Files {
         work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let files = self.clone();
-        tokio::task::spawn_blocking(move || work(&files)).await.map_err(|_| WriteFailed::Closed)?
+        aether_task::spawn_blocking(move || work(&files)).await.map_err(|_| WriteFailed::Closed)?
     }
 
     /// Waits for the space's next events. Fails once the space is closed or the node stops.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use aether_mesh::blobs::MAX_READ;
+use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio_util::bytes::Bytes;
 
@@ -89,7 +90,7 @@ impl Attachments {
         }
         let adding = self.clone().store(name.to_owned(), media_type.to_owned(), Box::new(content));
         // In a task, so that the content stays leased until its name is written or refused.
-        self.space.runtime().spawn(adding).await.map_err(|_| WriteFailed::Closed)?
+        self.space.runtime().spawn_task(adding).await.map_err(|_| WriteFailed::Closed)?
     }
 
     fn store(
@@ -202,7 +203,7 @@ impl Attachments {
         }
         // In a task, so that a dropped future doesn't leave the last copy evictable.
         let releasing = release(self.files.clone(), self.existing(name)?);
-        self.space.runtime().spawn(releasing).await.map_err(|_| WriteFailed::Closed)?
+        self.space.runtime().spawn_task(releasing).await.map_err(|_| WriteFailed::Closed)?
     }
 
     /// Waits until each file that this node keeps, such as its own, is kept by `nodes` other nodes.

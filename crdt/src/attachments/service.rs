@@ -6,10 +6,8 @@ use std::{
 };
 
 use aether_mesh::{AcceptError, Node};
-use tokio::{
-    sync::{Semaphore, mpsc},
-    task::spawn_blocking,
-};
+use aether_task::{Spawn as _, spawn_blocking};
+use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
@@ -121,7 +119,7 @@ impl Service {
         let stopped = self.stopped.clone();
         let beside = node.beside();
         let task = Box::pin(task);
-        node.runtime().spawn(async move {
+        node.runtime().spawn_task(async move {
             tokio::select! {
                 () = task => {}
                 () = stopped.cancelled() => {}
@@ -171,7 +169,7 @@ impl Service {
     /// Deletes a space, and then its files. Dropping the future doesn't stop that.
     pub(crate) async fn delete(driver: Arc<DriverHandle>, space: SpaceId) -> Result<(), OpenError> {
         let runtime = driver.runtime.clone();
-        let deleting = runtime.spawn(async move {
+        let deleting = runtime.spawn_task(async move {
             let on_disk = |step: fn(&Disk, SpaceId)| {
                 let disk = Self::of(&driver).disk.clone();
                 spawn_blocking(move || step(&disk, space))

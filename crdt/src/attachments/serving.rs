@@ -4,9 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use aether_mesh::{Incoming, Node, Stream};
+use aether_task::JoinSet;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    task::JoinSet,
     time::{sleep, timeout},
 };
 

@@ -82,7 +82,7 @@ impl Draft {
         let branch = self.branch.clone();
         let run = move || action(&mut branch.lock().unwrap_or_else(PoisonError::into_inner).draft);
         // A panicking edit is rolled back first.
-        tokio::task::spawn_blocking(run).await.map_err(|error| match error.is_panic() {
+        aether_task::spawn_blocking(run).await.map_err(|error| match error.is_panic() {
             true => DocumentError::Panicked,
             false => DocumentError::Closed,
         })

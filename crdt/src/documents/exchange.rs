@@ -193,7 +193,7 @@ impl ChangeBatches {
             let Document { space, collection, .. } = self.document.clone();
             let has_entry =
                 move || store::changes(space.storage(), &collection, at).next().is_some();
-            if tokio::task::spawn_blocking(has_entry).await.map_err(|_| DocumentError::Closed)? {
+            if aether_task::spawn_blocking(has_entry).await.map_err(|_| DocumentError::Closed)? {
                 return Ok(());
             }
         }

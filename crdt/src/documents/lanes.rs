@@ -10,6 +10,7 @@
 mod lasting;
 
 use aether_core::{Domain, wire::Writer};
+use aether_task::Spawn as _;
 
 pub use self::lasting::LastingLane;
 
@@ -178,11 +179,11 @@ impl Space {
     async fn lease(&self, holder: u64) -> Result<Lane, LaneError> {
         let space = self.clone();
         // In a task, so that the lock is held until the write is visible even if the caller leaves.
-        let leasing = self.runtime().spawn(async move {
+        let leasing = self.runtime().spawn_task(async move {
             let _guard = space.leasing().lock().await;
             let feed = own_feed(&space).await?;
             let reader = space.clone();
-            let read = tokio::task::spawn_blocking(move || Leases::read(&reader, &feed));
+            let read = aether_task::spawn_blocking(move || Leases::read(&reader, &feed));
             let mut leases = read.await.map_err(|_| DocumentError::Closed)??;
             if let Some(slot) = leases.find(holder) {
                 return Ok(Lane { feed, slot });

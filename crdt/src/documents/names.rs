@@ -89,7 +89,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     read: impl FnOnce(&Space) -> Result<T, DocumentError> + Send + 'static,
 ) -> Result<T, DocumentError> {
     let space = space.clone();
-    tokio::task::spawn_blocking(move || read(&space)).await.map_err(|_| DocumentError::Closed)?
+    aether_task::spawn_blocking(move || read(&space)).await.map_err(|_| DocumentError::Closed)?
 }
 
 impl Space {

@@ -317,7 +317,7 @@ impl DocumentTask {
                 context,
             ))
         };
-        let read = tokio::task::spawn_blocking(read).await;
+        let read = aether_task::spawn_blocking(read).await;
         let (mut stored, context) = read.map_err(|_| DocumentError::Closed)??;
         self.load = load_cost(stored.as_ref().map_or(0, Vec::len));
         let permit = self.load_permit().await;
@@ -326,7 +326,7 @@ impl DocumentTask {
             stored = None;
         }
         let open = move || OpenDocument::open(&context, stored.as_deref(), now, wall);
-        let opened = tokio::task::spawn_blocking(open).await;
+        let opened = aether_task::spawn_blocking(open).await;
         drop(permit);
         let opened = opened.unwrap_or(Err(DocumentError::Broken));
         if matches!(opened, Err(DocumentError::Broken)) {
@@ -385,7 +385,7 @@ impl DocumentTask {
             open_doc
         };
         // A runtime that is shutting down doesn't run the closure.
-        self.open_doc = tokio::task::spawn_blocking(run).await.ok();
+        self.open_doc = aether_task::spawn_blocking(run).await.ok();
     }
 
     /// Handles a space event and all events queued after it as one batch.
@@ -634,7 +634,7 @@ impl DocumentTask {
     async fn close(&mut self) {
         let Some(open_doc) = self.open_doc.take() else { return };
         let writer = open_doc.writer();
-        let closed = tokio::task::spawn_blocking(move || open_doc.close()).await;
+        let closed = aether_task::spawn_blocking(move || open_doc.close()).await;
         if let Ok(Some(file)) = closed {
             let (space, document) = (self.space.id(), self.collection);
             self.space.notify(Request::SaveFile { space, document, file, writer }).await;

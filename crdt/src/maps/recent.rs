@@ -88,7 +88,7 @@ impl Space {
             tips.into_iter().try_for_each(|(feed, tip)| search.read(&feed, tip, &mut found))?;
             Ok(found)
         };
-        tokio::task::spawn_blocking(read).await.map_err(|_| LookupError::Left)?
+        aether_task::spawn_blocking(read).await.map_err(|_| LookupError::Left)?
     }
 }
 

@@ -10,6 +10,7 @@ use std::{
 
 use aether_core::{Domain, Protocol as _, PublicKey, Time};
 use aether_mesh::{Client, Clock, ServeError, ServiceHandle, identity};
+use aether_task::Spawn as _;
 use ciborium::Value;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
@@ -112,7 +113,7 @@ impl OpenMap {
             let span =
                 tracing::info_span!(parent: None, "partitioned", space = %shared.control.id());
             let run = task::run(Arc::clone(&shared), hint_rx).instrument(span);
-            let task = shared.driver.runtime.spawn(run).abort_handle();
+            let task = shared.driver.runtime.spawn_task(run).abort_handle();
             Ok(Self { shared, task, serving: Mutex::new(Some(serving)) })
         })
     }
@@ -289,6 +290,6 @@ impl Shared {
     /// Spawns a detached background task.
     pub(super) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
         let bounded = tokio::time::timeout(Duration::from_secs(10), future);
-        self.control.runtime().spawn(async move { drop(bounded.await) });
+        self.control.runtime().spawn_task(async move { drop(bounded.await) });
     }
 }

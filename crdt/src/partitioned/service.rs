@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use aether_core::{Hash, PublicKey};
 use aether_mesh::{Call, Failure, Service, identity};
+use aether_task::Spawn as _;
 use ciborium::Value;
 use minicbor::bytes::{ByteArray, ByteVec};
 
@@ -192,7 +193,7 @@ async fn blocking<T: Send + 'static>(
     shared: &Shared,
     read: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Declined> {
-    shared.control.runtime().spawn_blocking(read).await.map_err(|_| Declined::Failed)
+    shared.control.runtime().spawn_blocking_task(read).await.map_err(|_| Declined::Failed)
 }
 
 async fn compare(

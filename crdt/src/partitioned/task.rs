@@ -3,10 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_core::{Protocol as _, PublicKey};
-use tokio::{
-    sync::{broadcast::error::RecvError, mpsc, oneshot},
-    task::JoinSet,
-};
+use aether_task::JoinSet;
+use tokio::sync::{broadcast::error::RecvError, mpsc, oneshot};
 
 use super::{
     open_map::{MapState, Shared},

@@ -4,10 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use aether_core::{Domain, Hash, PublicKey};
 use aether_mesh::identity::{self, peer_id};
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use aether_task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use super::{
     code::Code,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aether_core::{Protocol as _, PublicKey};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::time::sleep;
 
 use crate::replication::{Space, SyncPeer, proto::replica::Input};
@@ -26,13 +26,18 @@ impl Space {
         // The first comparison may have begun before the peer admitted this node.
         for _ in 0..2 {
             let before = self.session_when(peer, |session| !session.awaits_reply).await?;
-            self.visit(move |replica, now| replica.handle(now, Input::Compare { peer })).await?;
+            self.compare_with(peer).await?;
             let is_done = |now: &SyncPeer| {
                 now.comparisons != before.comparisons && !now.is_ahead && !now.is_denied
             };
             self.session_when(peer, is_done).await?;
         }
         Some(())
+    }
+
+    /// Boxed, so that the replica is compiled only in this crate.
+    fn compare_with(&self, peer: PublicKey) -> BoxFuture<'_, Option<()>> {
+        Box::pin(self.visit(move |replica, now| replica.handle(now, Input::Compare { peer })))
     }
 
     /// Waits until the session with a peer meets a condition, for as long as entries arrive.

@@ -7,6 +7,7 @@ use aether_mesh::{
     PeerId,
     identity::{self, peer_id},
 };
+use aether_task::Spawn as _;
 
 use super::{
     code::random_secret,
@@ -203,7 +204,7 @@ impl People {
         let genesis = genesis.map_err(OpenError::from)?;
         let people = self.clone();
         // In a task, so that a dropped future leaves no space without members.
-        let founding = self.driver.runtime.spawn(async move {
+        let founding = self.driver.runtime.spawn_task(async move {
             let space = people.open(genesis).await?;
             space.reclaim(&founder, &known.profile.card).await?;
             space.store_card(&known.profile.card).await?;

@@ -8,7 +8,7 @@ use aether_mesh::{
     PeerId,
     identity::{self, peer_id},
 };
-use tokio::task::spawn_blocking;
+use aether_task::spawn_blocking;
 
 use super::{
     error::Result,

@@ -10,7 +10,8 @@ use aether_mesh::{
     PeerId,
     identity::{self, peer_id},
 };
-use tokio::task::spawn_blocking;
+use aether_task::spawn_blocking;
+use futures::future::BoxFuture;
 
 use super::{
     error::PeopleError,
@@ -29,6 +30,8 @@ use crate::{
         proto::replica::{Amendment, Replica},
     },
 };
+
+type Plan = dyn FnOnce(Planner<'_>, &Replica<SpaceStore>) -> Vec<Amendment> + Send;
 
 /// The number of concurrent values of a card that are read.
 const MAX_VERSIONS: usize = 16;
@@ -193,13 +196,18 @@ impl Space {
         &self,
         plan: impl FnOnce(Planner<'_>, &Replica<SpaceStore>) -> Vec<Amendment> + Send + 'static,
     ) -> Result<(), WriteFailed> {
+        self.amend_boxed(Box::new(plan)).await
+    }
+
+    /// Boxed, so that the replica is compiled only in this crate.
+    fn amend_boxed(&self, plan: Box<Plan>) -> BoxFuture<'_, Result<(), WriteFailed>> {
         let me = self.node().secret_key().public();
         let written = self.write(move |replica, now, token| {
             let rank = replica.own_role().unwrap_or(Role::Reader);
             let amendments = plan(Planner::new(replica.access(), me, rank), replica);
             replica.amend(now, token, &amendments);
         });
-        written.await.map(drop)
+        Box::pin(async { written.await.map(drop) })
     }
 
     /// Admits the nodes on these cards, if this node is an admin.

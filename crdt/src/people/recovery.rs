@@ -7,7 +7,11 @@ use aether_mesh::{
     Multiaddr, PeerId,
     identity::{self, peer_id},
 };
-use futures::{StreamExt as _, future::join_all, stream};
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, join_all},
+    stream,
+};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -267,11 +271,15 @@ const NOT_DELIVERED: &str = "the person's other nodes haven't taken the removal 
 const NO_ROLE: &str = "this device has no role yet: it gets one when an admin's node connects";
 
 impl Space {
-    async fn take_keys_of(&self, person: &SecretKey) -> Result<()> {
+    /// Boxed, so that the replica is compiled only in this crate.
+    fn take_keys_of(&self, person: &SecretKey) -> BoxFuture<'_, Result<()>> {
         let person = person.clone();
-        self.write(move |replica, now, token| replica.take_keys_of(now, token, &person)).await?;
-        self.unlocked().await;
-        Ok(())
+        Box::pin(async move {
+            self.write(move |replica, now, token| replica.take_keys_of(now, token, &person))
+                .await?;
+            self.unlocked().await;
+            Ok(())
+        })
     }
 
     /// Returns what is left to do, and whom removed devices have let in.

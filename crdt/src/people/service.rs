@@ -8,7 +8,7 @@ use std::{
 
 use aether_core::{Hash, PublicKey};
 use aether_mesh::AcceptError;
-use tokio::task::spawn_blocking;
+use aether_task::{Spawn as _, spawn_blocking};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
@@ -77,7 +77,7 @@ impl People {
         driver.people.set(Box::new(service)).map_err(|_| StartError::Taken)?;
         let serving = serving::accept(Arc::downgrade(driver), incoming);
         let tending = Box::pin(tending::run(Arc::downgrade(driver), Arc::clone(&driver.changed)));
-        driver.runtime.spawn(async move {
+        driver.runtime.spawn_task(async move {
             tokio::select! {
                 () = serving => {}
                 () = tending => {}

@@ -4,11 +4,8 @@ use std::sync::{Arc, Weak};
 
 use aether_core::PublicKey;
 use aether_mesh::{Incoming, Stream, identity};
-use tokio::{
-    sync::Semaphore,
-    task::{JoinSet, spawn_blocking},
-    time::timeout,
-};
+use aether_task::{JoinSet, spawn_blocking};
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
     calls::{PATIENCE, alias},

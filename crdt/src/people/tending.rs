@@ -10,11 +10,9 @@ use std::{
 
 use aether_core::{Domain, Hash, PublicKey, Time};
 use aether_mesh::Clock;
+use aether_task::{JoinSet, spawn_blocking};
 use futures::FutureExt as _;
-use tokio::{
-    task::{JoinSet, spawn_blocking},
-    time::sleep,
-};
+use tokio::time::sleep;
 
 use super::{
     error::{PeopleError, Result},

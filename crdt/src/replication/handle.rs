@@ -7,6 +7,7 @@ use std::{
 };
 
 use aether_mesh::Node;
+use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::Instrument as _;
@@ -91,7 +92,7 @@ impl DriverHandle {
             let links = Links::new(beside, events);
             let runtime = node.runtime().clone();
             // The links task ends with the driver, and the driver ends when this handle is dropped.
-            runtime.spawn(links.run(incoming, fault_rx).instrument(links_span));
+            runtime.spawn_task(links.run(incoming, fault_rx).instrument(links_span));
             let (node, presences) = (node.clone(), TaskSet::default());
             let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
             let presence_topics = Arc::new(Semaphore::new(node.config().limits.max_topics / 3));

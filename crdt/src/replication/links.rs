@@ -8,9 +8,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use aether_mesh::{Clock, Incoming, MemberEvent, Node, PeerId};
+use aether_task::JoinSet;
 use tokio::{
     sync::{mpsc, oneshot},
-    task::JoinSet,
     time::Instant,
 };
 

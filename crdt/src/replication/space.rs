@@ -216,7 +216,8 @@ impl Space {
         visit: impl FnOnce(&mut Replica<SpaceStore>, Time) -> T + Send + 'static,
     ) -> Option<T> {
         let (reply, answer) = oneshot::channel();
-        let visit = self.job(move |replica, now, _| drop(reply.send(visit(replica, now))));
+        let visit = Job(Box::new(move |replica, now, _| drop(reply.send(visit(replica, now)))));
+        let visit = self.with_owner_key(visit);
         self.notify(Request::Visit { space: self.id(), visit }).await;
         answer.await.ok()
     }
@@ -229,12 +230,13 @@ impl Space {
         if self.is_left() {
             return Err(WriteFailed::Left);
         }
-        let write = self.job(write);
+        let write = self.with_owner_key(Job(Box::new(write)));
         let written = self.request(|space, reply| Request::Write { space, write, reply }).await;
         written.unwrap_or(Err(WriteFailed::Closed))
     }
 
-    fn job(&self, work: impl FnOnce(&mut Replica<SpaceStore>, Time, u64) + Send + 'static) -> Job {
+    /// Lets a job sign with the owner's key, if this handle has it.
+    fn with_owner_key(&self, Job(work): Job) -> Job {
         let owner = self.owner.clone();
         Job(Box::new(move |replica, now, token| match owner {
             Some(key) => replica.as_owner(now, &key, |replica| work(replica, now, token)),

@@ -6,10 +6,10 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use aether_task::{JoinHandle, Spawn as _};
 use tokio::{
     runtime::Handle,
     sync::{broadcast, mpsc, watch},
-    task::JoinHandle,
 };
 
 /// Capacity of a task's command queue.
@@ -90,7 +90,7 @@ impl<K: Ord> TaskSet<K> {
         let events = EventSource::of(&sender);
         let task = run(inbox, sender);
         let (alive, exited) = watch::channel(());
-        let join = runtime.spawn(async move {
+        let join = runtime.spawn_task(async move {
             if let Some(before) = before {
                 let _ = before.await;
             }

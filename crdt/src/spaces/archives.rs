@@ -152,7 +152,7 @@ impl Space {
     ) -> Result<Contents, ExportError> {
         let space = self.clone();
         let write = move || write(&space, &mut to, &mut progress);
-        tokio::task::spawn_blocking(write).await.map_err(|_| ExportError::Closed)?
+        aether_task::spawn_blocking(write).await.map_err(|_| ExportError::Closed)?
     }
 }
 
@@ -198,7 +198,7 @@ impl Spaces {
     ) -> Result<(Space, Imported), ImportError> {
         let (spaces, runtime) = (self.clone(), tokio::runtime::Handle::current());
         let import = move || Import::new(spaces, runtime).run(&mut from);
-        tokio::task::spawn_blocking(import).await.map_err(|_| OpenError::Closed)?
+        aether_task::spawn_blocking(import).await.map_err(|_| OpenError::Closed)?
     }
 }
 

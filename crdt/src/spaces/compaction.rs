@@ -168,7 +168,7 @@ impl Space {
                 progress(CompactProgress { done: done.as_number(), of: of.as_number() });
             })
         };
-        Ok(tokio::task::spawn_blocking(plan).await.map_err(|_| CompactError::Closed)??)
+        Ok(aether_task::spawn_blocking(plan).await.map_err(|_| CompactError::Closed)??)
     }
 
     /// Restates the live values of entries, a few at a time, so that other writes go on.

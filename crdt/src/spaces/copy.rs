@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use tokio::task::spawn_blocking;
+use aether_task::{Spawn as _, spawn_blocking};
 
 use super::Spaces;
 use crate::{
@@ -60,7 +60,7 @@ impl Spaces {
         let spaces = self.clone();
         let from = from.clone();
         // In a task, so that a dropped future leaves no part of a copy.
-        let copying = self.driver.runtime.spawn(async move {
+        let copying = self.driver.runtime.spawn_task(async move {
             let Err(cause) = Box::pin(copy_content(&from, &to)).await else { return Ok(to) };
             spaces.delete(to.id()).await?;
             Err(CopySpaceError::Content(cause))

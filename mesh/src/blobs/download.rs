@@ -11,11 +11,9 @@ use std::{
 };
 
 use aether_core::{BlobId, Protocol as _, PublicKey, Time};
+use aether_task::JoinSet;
 use libp2p::StreamProtocol;
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::JoinSet,
-};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     handle::GetError,

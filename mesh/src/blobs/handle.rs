@@ -74,7 +74,7 @@ impl fmt::Debug for Blobs {
 
 /// Runs `work` on a blocking thread, propagating any panic.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
+    match aether_task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down, so the result will never be observed.

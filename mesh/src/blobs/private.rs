@@ -2,6 +2,7 @@
 
 use std::{fmt::Debug, sync::Arc};
 
+use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use libp2p::{PeerId, StreamProtocol};
 use tokio::{
@@ -45,7 +46,7 @@ impl PrivateBlobs {
     ) -> Self {
         let (requests, inbox) = mpsc::channel(64);
         let driver = BlobsDriver::private(config, common, store.clone(), protocol, circle);
-        runtime.spawn(driver.run_private(inbox));
+        runtime.spawn_task(driver.run_private(inbox));
         Self { blobs: Blobs::new(Arc::new(()), store, requests.clone()), requests }
     }
 

@@ -3,9 +3,10 @@
 use std::{collections::VecDeque, io, ops::Range, sync::Arc, time::Duration};
 
 use aether_core::{BlobId, PublicKey};
+use aether_task::JoinHandle;
 use bytes::Bytes;
 use libp2p::StreamProtocol;
-use tokio::{io::AsyncWriteExt as _, sync::mpsc, task::JoinHandle};
+use tokio::{io::AsyncWriteExt as _, sync::mpsc};
 
 use super::{
     private::Circle,
@@ -321,7 +322,7 @@ impl ProviderStream {
         let peer = self.peer;
         let pieces = std::mem::take(&mut self.pieces);
         let mut download = self.download.take();
-        tokio::task::spawn_blocking(move || {
+        aether_task::spawn_blocking(move || {
             let mut events = Vec::new();
             for Piece { ask, size, groups, encoding } in pieces {
                 match write(&store, id, size, groups.clone(), &encoding, &mut download) {

@@ -10,14 +10,12 @@ use std::{
 };
 
 use aether_core::{BlobId, Domain, Protocol as _, PublicKey, Time};
+use aether_task::JoinSet;
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use libp2p::{PeerId, StreamProtocol};
 use prometheus_client::registry::Registry;
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::JoinSet,
-};
+use tokio::sync::{mpsc, oneshot};
 
 use super::{
     Config,
@@ -342,7 +340,7 @@ impl BlobsDriver {
         };
         self.downloads.insert(id, ActiveDownload { queue, is_idle });
         self.download_tasks.spawn(async move {
-            let opened = tokio::task::spawn_blocking(move || DownloadTask::open(parts)).await;
+            let opened = aether_task::spawn_blocking(move || DownloadTask::open(parts)).await;
             if let Ok(task) = opened {
                 task.run(asked).await;
             }
@@ -479,7 +477,7 @@ impl BlobsDriver {
 
     fn read(&mut self, stream: StreamId, ask: u32, id: BlobId, groups: Range<u64>) {
         let store = self.store.clone();
-        let reading = tokio::task::spawn_blocking(move || encode(&store, ask, &id, groups));
+        let reading = aether_task::spawn_blocking(move || encode(&store, ask, &id, groups));
         self.reads
             .push(Box::pin(async move { Piece { stream, frame: reading.await.ok().flatten() } }));
     }

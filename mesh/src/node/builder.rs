@@ -210,7 +210,7 @@ impl Builder {
             return Err(SpawnError::Config(why.to_owned()));
         }
         let storage = config.clone();
-        let opened = tokio::task::spawn_blocking(move || Storage::open(&storage));
+        let opened = aether_task::spawn_blocking(move || Storage::open(&storage));
         let opened = opened.await.map_err(std::io::Error::other)??;
         start(config, key, credentials, opened).await
     }

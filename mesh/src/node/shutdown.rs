@@ -14,10 +14,10 @@ use std::{
     time::Duration,
 };
 
+use aether_task::{JoinHandle, Spawn as _};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::watch,
-    task::JoinHandle,
 };
 
 use super::{Inner, Node};
@@ -87,7 +87,7 @@ impl Drop for ShutdownGuard {
             return;
         }
         let (sender, ended) = sync_channel(1);
-        node.shutdown.runtime.spawn(async move {
+        node.shutdown.runtime.spawn_task(async move {
             let _ = stage.wait_for(|stage| *stage == Stage::Stopped).await;
             let _ = sender.send(());
         });
@@ -218,7 +218,7 @@ impl Inner {
         if let Some(tasks) = tasks {
             let ended = StoppedGuard(self.shutdown.stage.clone());
             let task = ShutdownTask { node: self.clone(), _stopped: ended };
-            self.shutdown.runtime.spawn(task.run(tasks));
+            self.shutdown.runtime.spawn_task(task.run(tasks));
         }
         stage
     }

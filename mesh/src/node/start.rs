@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use aether_core::SecretKey;
 use aether_store::Store;
+use aether_task::JoinHandle;
 use futures::future::BoxFuture;
 use libp2p::{PeerId, Swarm, relay, swarm};
 use prometheus_client::registry::Registry;
-use tokio::{
-    sync::{broadcast, mpsc},
-    task::JoinHandle,
-};
+use tokio::sync::{broadcast, mpsc};
 use tracing::Instrument as _;
 
 use super::{
@@ -237,7 +235,7 @@ fn spawn(
     task: impl Future<Output = ()> + Send + 'static,
 ) -> JoinHandle<()> {
     let task: BoxFuture<'static, ()> = Box::pin(task);
-    tokio::spawn(task.instrument(tracing::info_span!("node", %peer, driver)))
+    aether_task::spawn(task.instrument(tracing::info_span!("node", %peer, driver)))
 }
 
 fn pubsub_config(config: &Config) -> pubsub::Config {

@@ -138,7 +138,7 @@ impl LargeMessages {
             }
         } else if !is_user_blob {
             let store = blobs.store().clone();
-            let _ = tokio::task::spawn_blocking(move || store.remove(&id)).await;
+            let _ = aether_task::spawn_blocking(move || store.remove(&id)).await;
         }
         pulled
     }
@@ -166,7 +166,7 @@ impl LargeMessages {
         if !evicted.is_empty() {
             let store = blobs.store().clone();
             let forget = move || evicted.iter().for_each(|evicted| forget(&store, &evicted.id));
-            let _ = tokio::task::spawn_blocking(forget).await;
+            let _ = aether_task::spawn_blocking(forget).await;
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl LargeMessages {
     async fn release(&self, blobs: &Blobs, id: &BlobId) {
         self.retained().remove(id);
         let (store, id) = (blobs.store().clone(), *id);
-        let _ = tokio::task::spawn_blocking(move || forget(&store, &id)).await;
+        let _ = aether_task::spawn_blocking(move || forget(&store, &id)).await;
     }
 }
 

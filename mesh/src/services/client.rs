@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use aether_task::Spawn as _;
 use bytes::Bytes;
 use libp2p::PeerId;
 use serde::{Serialize, de::DeserializeOwned};
@@ -439,7 +440,7 @@ impl<R> Drop for Replies<R> {
         }
         if let Ok(runtime) = Handle::try_current() {
             let requests = requests.clone();
-            runtime.spawn(async move {
+            runtime.spawn_task(async move {
                 while let Some(next) = pop_credit(&mut pending) {
                     if requests.send(next).await.is_err() {
                         return;

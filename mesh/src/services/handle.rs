@@ -1,5 +1,6 @@
 //! The handle to a running service.
 
+use aether_task::Spawn as _;
 use tokio::{
     runtime::Handle,
     sync::{mpsc, oneshot},
@@ -67,7 +68,7 @@ impl Drop for ServiceHandle {
             let request = Request::End { name: std::mem::take(&mut self.name) };
             if let Err(mpsc::error::TrySendError::Full(request)) = self.requests.try_send(request) {
                 let requests = self.requests.clone();
-                self.runtime.spawn(async move { requests.send(request).await.is_ok() });
+                self.runtime.spawn_task(async move { requests.send(request).await.is_ok() });
             }
         }
     }

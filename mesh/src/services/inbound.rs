@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use aether_core::{Protocol as _, Time};
+use aether_task::JoinSet;
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use libp2p::PeerId;
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    task::{AbortHandle, JoinError, JoinSet},
+    task::{AbortHandle, JoinError},
 };
 use tracing::Instrument as _;
 

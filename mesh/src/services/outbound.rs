@@ -9,8 +9,9 @@ use std::{
 };
 
 use aether_core::{Protocol as _, PublicKey, Time};
+use aether_task::JoinSet;
 use bytes::Bytes;
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::sync::mpsc;
 
 use super::{
     connector::Connector,

@@ -10,13 +10,11 @@ use std::{
 };
 
 use aether_core::{Domain, Protocol as _, PublicKey, Time};
+use aether_task::JoinSet;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use libp2p::{PeerId, StreamProtocol};
 use prometheus_client::registry::Registry;
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::JoinSet,
-};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     Config,

@@ -148,7 +148,9 @@ impl EdgeCache {
                 clippy::disallowed_methods,
                 reason = "the task ends with the body or its last reader"
             )]
-            tokio::spawn(async move { pump(source, &content, (MAX_ERROR_PAGE, || {})).await });
+            aether_task::spawn(
+                async move { pump(source, &content, (MAX_ERROR_PAGE, || {})).await },
+            );
         }
         flight.fail(OriginFailure {
             status: parts.status,
@@ -307,7 +309,7 @@ impl EdgeCache {
             clippy::disallowed_methods,
             reason = "the task ends with the body or its last reader"
         )]
-        tokio::spawn(async move {
+        aether_task::spawn(async move {
             let gone = || store.finalize(&key, &content, (false, None));
             let is_whole = pump(body, &content, (largest, gone)).await;
             let name = match store.disk().filter(|_| is_whole && is_for_disk) {

@@ -93,7 +93,7 @@ impl EdgeCache {
 async fn encode_stored(stored: &Stored, coding: Coding) -> Result<Body, Failure> {
     let body = stored.content.read(0, None).ok_or("the cached body is no longer available")?;
     let bytes = body.collect().await?.to_bytes();
-    Ok(tokio::task::spawn_blocking(move || encode(&bytes, coding)).await??.into())
+    Ok(aether_task::spawn_blocking(move || encode(&bytes, coding)).await??.into())
 }
 
 fn is_compressible(response: &Response<Body>) -> bool {

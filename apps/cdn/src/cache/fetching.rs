@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// How long requests wait for the origin when a stale response is available as a fallback.
-const STALE_TIMEOUT: Duration = Duration::from_secs(30);
+const STALE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 30 });
 /// How much longer that fetch goes on, so that a slow origin still renews the response.
 const LATE_TIMEOUT: Duration = Duration::from_secs(270);
 
@@ -116,7 +116,7 @@ impl EdgeCache {
             let req = req.clone();
             let stale = stale.clone();
             #[expect(clippy::disallowed_methods, reason = "the task ends with the timeout")]
-            tokio::spawn(async move {
+            aether_task::spawn(async move {
                 let Ok(Ok(response)) = timeout(LATE_TIMEOUT, pending).await else { return };
                 let Some(Row::Stored(known, _)) = cache.store.get(&req.key) else { return };
                 if !has_failed(&response) && known.iter().any(|other| Arc::ptr_eq(other, &stale)) {
@@ -154,4 +154,51 @@ fn request_for(
         request.extensions_mut().insert(lookup);
     }
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt as _;
+    use tokio::{sync::Semaphore, time::sleep};
+
+    use super::*;
+
+    /// An origin that needs a permit for each response. The page lives for 600 seconds.
+    #[derive(Clone)]
+    struct Gated {
+        text: &'static str,
+        age: u32,
+        permits: Arc<Semaphore>,
+    }
+
+    impl Origin for Gated {
+        async fn fetch(&self, _: Request<Body>) -> Fetched {
+            self.permits.acquire().await?.forget();
+            let response = Response::builder().header("cache-control", "max-age=600");
+            let response = response.header("age", self.age).header("etag", "\"1\"");
+            Ok(response.body(Body::from(self.text.to_owned()))?)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_response_that_comes_after_the_wait_still_renews_the_page() {
+        let cache = EdgeCache::default();
+        let get = async |origin: &Gated| {
+            let request = Request::get("/").header("host", "a.example").body(Body::empty());
+            let body = cache.answer(request.unwrap(), origin).await.into_body();
+            body.collect().await.unwrap().to_bytes()
+        };
+        let permits = Arc::new(Semaphore::new(1));
+        let renewal = async {
+            get(&Gated { text: "old", age: 604, permits: permits.clone() }).await;
+            let slow = Gated { text: "new", age: 0, permits };
+            assert_eq!(get(&slow).await, "old");
+            slow.permits.add_permits(1);
+            while cache.explain("a.example/").await.stored[0].left <= 0 {
+                sleep(Duration::from_millis(10)).await;
+            }
+            assert_eq!(get(&slow).await, "new");
+        };
+        timeout(Duration::from_secs(90), renewal).await.unwrap();
+    }
 }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio::{runtime::Handle, time::sleep};
 
@@ -50,7 +51,7 @@ impl<T: Send> Drop for Handover<T> {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        runtime.spawn(async move {
+        runtime.spawn_task(async move {
             tokio::select! {
                 _ = work => {}
                 () = unwanted => {}

@@ -234,7 +234,7 @@ impl EdgeCache {
         // The original request may have been a HEAD.
         req.parts.method = Method::GET;
         #[expect(clippy::disallowed_methods, reason = "the task ends with the origin's response")]
-        tokio::spawn(async move {
+        aether_task::spawn(async move {
             drop(
                 cache.fetch(&flight, &req, (Forwarded::Stale, Some(stored)), false, &origin).await,
             );

@@ -66,7 +66,7 @@ impl EdgeCache {
                 clippy::disallowed_methods,
                 reason = "the task ends with the origin's response"
             )]
-            let task = tokio::spawn(async move {
+            let task = aether_task::spawn(async move {
                 let (cache, head, req, origin) = &*shared;
                 let fetch =
                     |flight| cache.fetch_slice((head, slices), (slice, flight), req, origin);

@@ -10,8 +10,9 @@ use std::{
 
 use aether_core::BlobId;
 use aether_mesh::{BlobStore, blobs::BlobStatus};
+use aether_task::{Spawn as _, spawn_blocking};
 use bytes::Bytes;
-use tokio::{runtime::Handle, task::spawn_blocking};
+use tokio::runtime::Handle;
 
 use crate::body::Failure;
 
@@ -115,7 +116,7 @@ impl Bodies {
             }
         };
         match Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn_blocking(delete)),
+            Ok(runtime) => drop(runtime.spawn_blocking_task(delete)),
             Err(_) => delete(),
         }
     }

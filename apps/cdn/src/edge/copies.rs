@@ -17,9 +17,10 @@ use aether_mesh::{
     Blobs, GetError, PeerId,
     blobs::{BlobStatus, GROUP, PinError, PinScope},
 };
+use aether_task::JoinSet;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    task::{AbortHandle, JoinSet},
+    task::AbortHandle,
     time::{sleep, timeout},
 };
 

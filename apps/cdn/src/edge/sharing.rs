@@ -12,6 +12,7 @@ use std::{
 };
 
 use aether_mesh::{Incoming as Streams, PeerId, Stream};
+use aether_task::{JoinSet, Spawn as _};
 use data_encoding::BASE64;
 use futures::stream;
 use http::{HeaderName, HeaderValue, Request, Response, Uri, header, request::Parts};
@@ -22,7 +23,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tokio::{sync::watch, time::timeout};
 
 use super::{
     Edge, PEER_TIMEOUT,
@@ -240,7 +241,7 @@ impl Edge {
         builder.initial_connection_window_size(windows::EDGE.connection).max_frame_size(256 << 10);
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
         // The task ends when its senders and responses are dropped.
-        self.inner.node.runtime().spawn(connection);
+        self.inner.node.runtime().spawn_task(connection);
         Ok(link.insert(sender).clone())
     }
 

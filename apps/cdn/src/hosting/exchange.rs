@@ -3,13 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use aether_task::JoinSet;
 use ciborium::Value;
 use futures::future::join_all;
 use serde::Serialize;
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::JoinSet,
-};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     ByHost, HostOptions,

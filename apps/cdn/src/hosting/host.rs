@@ -10,10 +10,10 @@ use std::{
 
 use aether_crdt::Spaces;
 use aether_mesh::Node;
+use aether_task::JoinSet;
 use futures::future::{BoxFuture, join_all};
 use tokio::{
     sync::watch,
-    task::JoinSet,
     time::{sleep, timeout},
 };
 

@@ -2,11 +2,11 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use aether_task::JoinSet;
 use http::HeaderValue;
 use tokio::{
     net::{TcpListener, UdpSocket},
     sync::{Mutex, watch},
-    task::JoinSet,
 };
 use tracing_appender::non_blocking::WorkerGuard;
 

@@ -8,7 +8,8 @@ use std::{
 
 use aether_crdt::{OpenError, Space, Spaces};
 use aether_mesh::Node;
-use tokio::{task::JoinSet, time::timeout};
+use aether_task::JoinSet;
+use tokio::time::timeout;
 
 use super::{ByHost, HostError, HostOptions, Site, configuring::Configured};
 use crate::{

@@ -2,15 +2,13 @@
 
 use std::{future::pending, pin::pin, time::Duration};
 
+use aether_task::JoinSet;
 use axum::{
     body::Bytes,
     extract::ws::{CloseFrame, Message, WebSocket, close_code},
 };
 use futures::SinkExt as _;
-use tokio::{
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use crate::rpc::{Rpc, subscriptions::Subscriptions};
 

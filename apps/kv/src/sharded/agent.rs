@@ -17,7 +17,7 @@ use aether_mesh::{
     Clock, Node, PeerId,
     identity::{peer_id, public_key},
 };
-use tokio::task::JoinSet;
+use aether_task::JoinSet;
 use tracing::Instrument as _;
 
 use super::{

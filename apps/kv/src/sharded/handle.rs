@@ -11,8 +11,8 @@ use aether_consensus::{
 };
 use aether_core::PublicKey;
 use aether_mesh::{Closed, Node, PeerId, ServeError, ServiceHandle};
+use aether_task::JoinSet;
 use futures::future::BoxFuture;
-use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
 use super::{

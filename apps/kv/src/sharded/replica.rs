@@ -9,9 +9,10 @@ use aether_consensus::{
     SubmitError, View,
     raft::{RaftGroup, Snapshot},
 };
+use aether_task::{JoinSet, Spawn as _};
 use bytes::Bytes;
 use prost::Message as _;
-use tokio::{runtime::Handle, task::JoinSet};
+use tokio::runtime::Handle;
 
 use super::table::{Shard, Table};
 use crate::{
@@ -216,7 +217,7 @@ impl Replica {
         snapshot: Snapshot,
         read: impl FnOnce(&View<'_>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let read = self.runtime.spawn_blocking(move || snapshot.read(read)).await;
+        let read = self.runtime.spawn_blocking_task(move || snapshot.read(read)).await;
         read.map_err(|_| SubmitError::Closed)??
     }
 }

@@ -7,8 +7,9 @@ use aether_consensus::{
     sharing::{Offer, Pool, Sharing},
 };
 use aether_ledger_client::Transaction;
+use aether_task::spawn_blocking;
 use futures::future::BoxFuture;
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::sync::mpsc;
 
 use super::{Request, catch_up, queue::Entry, request};
 use crate::{

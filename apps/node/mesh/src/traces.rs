@@ -17,10 +17,10 @@ use aether_node_frame::{
     feature::{Feature, Startup, StopStage},
     server::{Routes, Tag},
 };
+use aether_task::JoinSet;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::{
     sync::{Mutex, watch},
-    task::JoinSet,
     time::timeout,
 };
 

@@ -14,6 +14,7 @@ use aether_consensus::{
     },
 };
 use aether_mesh::{Clock, Node};
+use aether_task::Spawn as _;
 use bytes::Bytes;
 use futures::{Stream, stream};
 use tokio::sync::mpsc;
@@ -162,7 +163,7 @@ impl Broker {
 
     fn save(&self, snapshot: Snapshot) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
         let (sender, mut chunks) = mpsc::channel(2);
-        self.0.runtime.spawn_blocking(move || {
+        self.0.runtime.spawn_blocking_task(move || {
             // The final chunk is sent only if every row was read.
             let end = snapshot.read(|view| write(view, &sender)).map_err(Error::from).transpose();
             end.map(|end| sender.blocking_send(end).is_ok())

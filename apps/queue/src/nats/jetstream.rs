@@ -28,11 +28,9 @@ use std::{
 };
 
 use aether_mesh::Clock;
+use aether_task::JoinSet;
 use serde_json::{Value, json};
-use tokio::{
-    sync::{Semaphore, SemaphorePermit, mpsc},
-    task::JoinSet,
-};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use self::{catalog::Catalog, error::ApiError, feed::Feeds, json::Fields, writes::Write};
 use super::{

@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use aether_mesh::{Clock, Incoming, Node, PeerId, Service, ServiceHandle, Stream};
+use aether_task::JoinSet;
 use tokio::{
-    task::{AbortHandle, JoinSet},
+    task::AbortHandle,
     time::{MissedTickBehavior, interval, sleep},
 };
 

@@ -9,12 +9,10 @@ use aether_mesh::{
     Announced, CallFailed, Clock, Node,
     traces::{Span, SpanKind},
 };
+use aether_task::JoinSet;
 use ciborium::Value as Cbor;
 use serde_json::{Value, json};
-use tokio::{
-    task::JoinSet,
-    time::{MissedTickBehavior, interval},
-};
+use tokio::time::{MissedTickBehavior, interval};
 
 use super::{
     internal::{Internal, messages},

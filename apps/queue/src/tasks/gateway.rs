@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use aether_mesh::{Call, Client, Node, ServeError, Service};
+use aether_task::JoinSet;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use minicbor::{Decode, Encode};
-use tokio::{sync::watch, task::JoinSet};
+use tokio::sync::watch;
 
 use super::{Link, Tasks};
 use crate::{

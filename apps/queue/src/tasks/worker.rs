@@ -6,6 +6,7 @@ use aether_mesh::{
     Clock,
     traces::{Span, SpanKind},
 };
+use aether_task::JoinSet;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{Fuse, FusedFuture as _},
@@ -15,7 +16,6 @@ use jiff::Timestamp;
 use tokio::{
     runtime::{self, Runtime},
     sync::watch,
-    task::JoinSet,
     time::{sleep, timeout},
 };
 

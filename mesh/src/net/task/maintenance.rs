@@ -121,7 +121,7 @@ impl Network {
         let dns = self.dns.clone();
         let resolved = self.resolved.0.clone();
         #[expect(clippy::disallowed_methods, reason = "ends by itself: lookups time out")]
-        tokio::spawn(async move {
+        aether_task::spawn(async move {
             let addresses = dns.resolve_seed(&seed).await;
             let _ = resolved.send((seed, addresses)).await;
         });
@@ -144,7 +144,7 @@ impl Network {
     /// Registers at a rendezvous node and queries it for peers.
     pub(super) fn rendezvous_at(&mut self, point: PeerId) {
         let namespace = crate::net::behaviour::namespace(&self.mesh);
-        let client = &mut self.swarm.behaviour_mut().rendezvous_client;
+        let client = &mut self.swarm.behaviour_mut().discovery.rendezvous_client;
         if let Err(error) = client.register(namespace.clone(), point, None) {
             tracing::debug!(%error, %point, "failed to register at the rendezvous point");
         }

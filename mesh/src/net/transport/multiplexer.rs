@@ -24,6 +24,7 @@ use std::{
     task::{Context, Poll, Wake, Waker, ready},
 };
 
+use aether_task::JoinSet;
 use futures::{
     AsyncRead, AsyncWrite,
     future::{Ready, ok},
@@ -34,7 +35,7 @@ use libp2p::core::{
     muxing::StreamMuxerEvent,
     upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade, UpgradeInfo},
 };
-use tokio::task::{JoinSet, coop::has_budget_remaining};
+use tokio::task::coop::has_budget_remaining;
 use yamux::{Config, Connection, ConnectionError, Mode};
 
 use self::{

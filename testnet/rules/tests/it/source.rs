@@ -161,6 +161,39 @@ fn is_one_group(expression: &str) -> bool {
     closes == Some(expression.len() - ");".len())
 }
 
+/// Finds product code that spawns by Tokio itself, which compiles another copy of its tasks.
+fn direct_spawns(path: &Path, text: &str) -> Vec<String> {
+    const EXEMPT: [&str; 5] = ["/tests", "examples/", "testnet/", "mesh/task/", "apps/listener/"];
+    const CALLS: [&str; 3] = ["runtime", "runtime()", "runtime().clone()"];
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace");
+    let path = path.strip_prefix(root).unwrap_or(path).to_string_lossy().replace('\\', "/");
+    if EXEMPT.iter().any(|part| path.contains(part)) {
+        return Vec::new();
+    }
+    let lines = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);
+    let code: String = lines.filter(|line| !line.starts_with("//")).collect();
+    let imports = code.split("use tokio::").skip(1).filter_map(|rest| rest.split(';').next());
+    let imports: String = imports.collect();
+    let is_used = |name: &&str| {
+        imports.contains(name)
+            || ["tokio", "tokio::task"].iter().any(|of| code.contains(&format!("{of}::{name}")))
+            || CALLS.iter().any(|handle| code.contains(&format!("{handle}.{name}(")))
+    };
+    let used = ["JoinSet", "spawn", "spawn_blocking"].into_iter().filter(is_used);
+    used.map(|name| format!(" uses Tokio's {name}: use that of aether_task")).collect()
+}
+
+#[test]
+fn tasks_are_spawned_in_one_way() {
+    check_all(direct_spawns);
+
+    let is_found = |text| !direct_spawns(Path::new("crdt/src/x.rs"), text).is_empty();
+    assert!(is_found("use tokio::{\n    sync::mpsc,\n    task::JoinSet,\n};"));
+    assert!(is_found("tokio::task::spawn_blocking(read)"));
+    assert!(is_found("node.runtime()\n    .spawn(run)"));
+    assert!(!is_found("use aether_task::JoinSet;\nnode.runtime().spawn_task(run)"));
+}
+
 #[test]
 fn code_is_not_packed() {
     check_all(packing);

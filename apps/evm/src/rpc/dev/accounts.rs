@@ -109,7 +109,7 @@ impl Turn<'_> {
             Value::String(text) => serde_json::from_str(&text).map_err(Error::params)?,
             _ => self.params.required(1)?,
         };
-        let hash = tokio::task::spawn_blocking(|| data.hash()).await.map_err(Error::internal)?;
+        let hash = aether_task::spawn_blocking(|| data.hash()).await.map_err(Error::internal)?;
         sign(account, hash.map_err(|why| Error::params(format_args!("invalid typed data: {why}")))?)
     }
 

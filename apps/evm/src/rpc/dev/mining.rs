@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use aether_task::JoinSet;
 use alloy_primitives::U64;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::time::sleep;
 
 use super::{Driver, Turn};
 use crate::{

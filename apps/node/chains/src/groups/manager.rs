@@ -327,7 +327,7 @@ impl Groups {
             let groups = self.clone();
             // Open the group in its own task, because cancelling the request would otherwise leave
             // the group half open.
-            let opening = tokio::spawn(async move {
+            let opening = aether_task::spawn(async move {
                 let state = groups.open_group(&genesis).await;
                 if let State::Failed { why, .. } = &state {
                     tracing::error!(name = genesis.name, why, "failed to open group");

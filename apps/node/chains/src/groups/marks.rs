@@ -45,7 +45,7 @@ pub(super) async fn set(data: &Path, Mark(folder): Mark, group: Hash, title: Opt
         None if path.exists() => fs::remove_file(&path),
         _ => Ok(()),
     };
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(update).await {
+    if let Ok(Err(error)) = aether_task::spawn_blocking(update).await {
         tracing::warn!(
             "failed to update {folder}/{group}: {error}; `aether upgrade check` may be wrong about \
              this group until the node restarts"

@@ -108,7 +108,7 @@ async fn in_turn<T: Send + 'static>(
     work: impl FnOnce(&mut KeyFiles) -> Result<T, Problem> + Send + 'static,
 ) -> Result<Json<T>, Problem> {
     let mut keys = keys.lock_owned().await;
-    tokio::task::spawn_blocking(move || work(&mut keys)).await.map_err(Problem::busy)?.map(Json)
+    aether_task::spawn_blocking(move || work(&mut keys)).await.map_err(Problem::busy)?.map(Json)
 }
 
 struct KeyFiles {

@@ -65,7 +65,7 @@ pub fn written_by(
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
     let (chunks, mut taken) = mpsc::channel(MAX_CHUNKS);
     let mut writer = ChunkWriter::new(chunks);
-    let writing = tokio::task::spawn_blocking(move || {
+    let writing = aether_task::spawn_blocking(move || {
         write(&mut writer)?;
         writer.flush()
     });

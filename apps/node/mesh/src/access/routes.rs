@@ -69,7 +69,7 @@ async fn revoke(
         Err(error) => return Err(unprocessable(error)),
         Ok(()) => {
             let stored = move || tokens.revoke(revocation, wall_now());
-            let stored = tokio::task::spawn_blocking(stored).await;
+            let stored = aether_task::spawn_blocking(stored).await;
             stored
                 .map_err(|_| internal_error("the task that stores the revocation failed"))?
                 .map_err(|error| internal_error(errors::error_chain(&error)))?;

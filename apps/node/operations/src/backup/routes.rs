@@ -7,13 +7,14 @@ use aether_node_frame::{
     encryption::EncryptQuery,
     server::{Binary, Routes, Tag, download},
 };
+use aether_task::spawn_blocking;
 use axum::{
     body::Body,
     extract::{Query, State},
 };
 use bytes::Bytes;
 use futures::stream;
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::sync::mpsc;
 use utoipa_axum::routes;
 
 use super::{Api, save::save};

@@ -116,7 +116,7 @@ impl Audit {
         self.flush().await;
         let data = self.0.data.clone();
         let entries =
-            tokio::task::spawn_blocking(move || files::read(&data, kind, limit)).await??;
+            aether_task::spawn_blocking(move || files::read(&data, kind, limit)).await??;
         Ok(AuditLog { entries, lost: self.0.lost.get(), _non_exhaustive: () })
     }
 }

@@ -10,13 +10,13 @@ use aether_node_api::{
     problem::Problem,
 };
 use aether_node_frame::server::{Routes, Tag};
+use aether_task::spawn_blocking;
 use axum::{
     Json,
     extract::{Query, State},
     http::StatusCode,
 };
 use serde::Deserialize;
-use tokio::task::spawn_blocking;
 use utoipa_axum::routes;
 
 use super::{Api, audit::MAX_ENTRIES, level, recent, survey};

@@ -39,7 +39,7 @@ pub(crate) fn keep(start: &mut Startup<'_>) {
             }
             let data = data.clone();
             let writing = move || write(&data, &stored).map(|()| stored);
-            match tokio::task::spawn_blocking(writing).await {
+            match aether_task::spawn_blocking(writing).await {
                 Ok(Ok(stored)) => written = Some(stored),
                 // A full or failed disk is reported by the store, and the next round tries again.
                 failed => tracing::debug!(?failed, "failed to write {FILE}"),

@@ -6,13 +6,14 @@ use aether_listener::tls::Certificates;
 use aether_mesh::{Closed, Node};
 use aether_node_api::problem::Problem;
 use aether_node_frame::feature::{Exporter, Features, Startup};
+use aether_task::spawn_blocking;
 use axum::{
     http::{HeaderMap, header},
     response::{IntoResponse as _, Response},
 };
 use futures::future::{BoxFuture, FutureExt as _};
 use sysinfo::System;
-use tokio::{sync::Mutex, task::spawn_blocking};
+use tokio::sync::Mutex;
 
 use super::{process, readings::Readings, replicas, text::Format};
 

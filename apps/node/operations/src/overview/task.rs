@@ -6,10 +6,10 @@ use aether_core::{PublicKey, Time};
 use aether_mesh::{Clock, Closed, MemberEvent, MemberEvents, Node, PeerId, identity::peer_id};
 use aether_node_api::overview::{Gathered, Overview, OverviewEventKind, OverviewState as State};
 use aether_node_frame::{founding::Founding, server::Listeners};
+use aether_task::JoinSet;
 use futures::FutureExt as _;
 use tokio::{
     sync::{mpsc, oneshot},
-    task::JoinSet,
     time::{interval, sleep, timeout},
 };
 

@@ -5,6 +5,7 @@ use std::{io, thread, time::Duration};
 
 use aether_mesh::{Call, Failure, Node, Service};
 use aether_node_frame::terminal::output;
+use aether_task::Spawn as _;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -47,7 +48,7 @@ fn follow_supervisor(node: &Node, manifest: Manifest) {
         std::process::exit(1);
     });
     let own = node.clone();
-    node.runtime().spawn(async move {
+    node.runtime().spawn_task(async move {
         let applying = async {
             while let Some(faults) = receiver.recv().await {
                 if let Err(error) = apply(&own, &manifest, &faults).await {

@@ -10,6 +10,7 @@ use aether_node_frame::{
     feature::Feature,
     server::{self, Routes, Tag},
 };
+use aether_task::Spawn as _;
 use axum::{Json, extract::State, http::StatusCode};
 use tokio::time::sleep;
 use utoipa_axum::routes;
@@ -105,7 +106,7 @@ async fn inflict(
     let before = api.ask(&Request::Status).await?;
     let folder = api.folder.clone();
     // The supervisor carries out a request even if its client dies, so nobody joins this task.
-    api.node().runtime().spawn(async move {
+    api.node().runtime().spawn_task(async move {
         sleep(FAREWELL).await;
         let _ = control::exchange(&folder, &request).await;
     });

@@ -65,7 +65,7 @@ async fn list(
     let files = files_of(&api, &space, None).await?;
     let _permit = api.work_permit().await?;
     let limit = params::page_limit(limit.unwrap_or(PAGE), PAGE)?;
-    let read = tokio::task::spawn_blocking(move || {
+    let read = aether_task::spawn_blocking(move || {
         let page = files.list(&prefix, after.as_deref(), limit).map_err(problem)?;
         page.into_iter().map(|file| describe(&files, file)).collect::<Result<Vec<_>, _>>()
     });

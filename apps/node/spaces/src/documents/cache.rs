@@ -56,6 +56,6 @@ pub(super) async fn templates_of(
 ) -> Result<Vec<Template>, DocumentError> {
     let space = space.clone();
     let name = name.to_owned();
-    let reading = tokio::task::spawn_blocking(move || space.templates_of(&name));
+    let reading = aether_task::spawn_blocking(move || space.templates_of(&name));
     reading.await.map_err(|_| DocumentError::Closed)?
 }

@@ -161,7 +161,7 @@ async fn write(common: &Common, doc: &DocArgs, file: &Path) -> anyhow::Result<()
     let source = file.to_owned();
     // Read on a blocking thread, so that Ctrl-C works however long the read takes.
     let text =
-        tokio::task::spawn_blocking(move || input::read_file(&source).and_then(typed::content));
+        aether_task::spawn_blocking(move || input::read_file(&source).and_then(typed::content));
     let text = text.await?.with_context(|| {
         let from = file.display();
         format!("failed to read {from} as UTF-8 text (`iconv` converts other encodings)")

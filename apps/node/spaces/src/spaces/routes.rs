@@ -478,7 +478,7 @@ async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, LookupError> + Send + 'static,
 ) -> Result<T, Problem> {
     let broken = |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the read task failed");
-    let read = tokio::task::spawn_blocking(read).await.map_err(broken)?;
+    let read = aether_task::spawn_blocking(read).await.map_err(broken)?;
     read.map_err(|error| {
         let status = match error {
             LookupError::Left => StatusCode::CONFLICT,

@@ -123,7 +123,7 @@ pub(crate) async fn check_backup<T: Send + 'static, E: Error + Send + 'static>(
     path: PathBuf,
     check: fn(File) -> Result<T, E>,
 ) -> Result<T, Problem> {
-    let checked = tokio::task::spawn_blocking(move || {
+    let checked = aether_task::spawn_blocking(move || {
         let file = File::open(&path).map_err(|error| error.to_string());
         let checked = file.and_then(|file| check(file).map_err(|error| error_chain(&error)));
         checked.map_err(|why| format!("can't restore {}: {why}", path.display()))

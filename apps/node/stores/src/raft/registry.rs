@@ -21,6 +21,7 @@ use aether_node_frame::{
     replication::{Replicated, Subject, namesakes},
     typed,
 };
+use aether_task::Spawn as _;
 use axum::http::StatusCode;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::Mutex;
@@ -210,7 +211,7 @@ impl<A: RaftApp> Registry<A> {
     {
         let guard = Arc::clone(&self.0.changing).lock_owned().await;
         let change = Box::pin(change(self.clone()));
-        let task = self.node().runtime().spawn(async move {
+        let task = self.node().runtime().spawn_task(async move {
             let _guard = guard;
             change.await
         });

@@ -132,7 +132,7 @@ impl Groups {
         let mut states = self.states().await;
         let record = entry.record.clone();
         let groups = self.clone();
-        let task = tokio::spawn(async move {
+        let task = aether_task::spawn(async move {
             if let Some(State::Open { member, .. }) = states.remove(&record.key()) {
                 member.shutdown().await;
             }

@@ -90,7 +90,7 @@ impl Room {
             _alive: alive,
         };
         #[expect(clippy::disallowed_methods, reason = "dropping the visit ends the task")]
-        tokio::spawn(async move {
+        aether_task::spawn(async move {
             let _ = dropped.await;
             self.leave(&id).await;
         });

@@ -187,7 +187,7 @@ fn chunks(
             let unreadable = |error: &io::Error| {
                 *damage.lock().unwrap_or_else(PoisonError::into_inner) = Some(anyhow!("{error}"));
             };
-            let (from, chunk) = tokio::task::spawn_blocking(read).await?.inspect_err(unreadable)?;
+            let (from, chunk) = aether_task::spawn_blocking(read).await?.inspect_err(unreadable)?;
             let found = match chunk.is_empty() {
                 true => check.0.end().map(drop),
                 false => check.push(&chunk),

@@ -53,7 +53,7 @@ pub(super) async fn archive(
         clippy::disallowed_methods,
         reason = "the task ends when the response body is dropped"
     )]
-    tokio::spawn(async move {
+    aether_task::spawn(async move {
         if let Err(error) = space.export(writer, |_| {}).await {
             if !matches!(error, ExportError::Write(_)) {
                 let error = error_chain(&error);

@@ -84,7 +84,7 @@ impl Subscriber {
     async fn on_change(&mut self, key: String, at: Position) -> EventWithId {
         let map = self.map.clone();
         let asked = key.clone();
-        let value = tokio::task::spawn_blocking(move || map.get(&asked)).await;
+        let value = aether_task::spawn_blocking(move || map.get(&asked)).await;
         let position = at.as_number();
         let event = match value {
             Ok(Ok(Some(AnyJson(value)))) => MapEvent::Put { key, value, position },

@@ -7,10 +7,8 @@ use std::{
 };
 
 use aether_mesh::Clock;
-use tokio::{
-    sync::{Notify, mpsc},
-    task::JoinSet,
-};
+use aether_task::JoinSet;
+use tokio::sync::{Notify, mpsc};
 
 use crate::{
     error::{Error, Kind, Rule},
