@@ -38,7 +38,7 @@
 # replaced and partitioned. It shows that their histories, of 1,000 operations on one key each, are
 # linearizable and that no lease ends early; AETHER_HISTORIES says how many histories at least.
 # AETHER_CLOCK_JUMPS=1 makes the members' clocks jump too, and needs faketime. Partitions need network
-# namespaces, unshare, ip and nft, and no --keep; the stage says so if it leaves them out.
+# namespaces, unshare, ip and nft; the stage says so if it leaves them out.
 #
 # The stage `outage`, which runs only when named, kills all members of a store at once under that
 # load, three times unless AETHER_KILLS says another number. It shows that nothing acknowledged is
@@ -59,6 +59,9 @@
 #
 # The stage `flood` attacks one node as strangers may, and shows that its memory stays under
 # network.max_memory and that the others are served; AETHER_FLOOD_SECONDS makes its turns longer.
+#
+# The stages kills, store, outage, shards, queue, drill and chaos run in aether-chaos, on nodes of
+# their own.
 #
 # AETHER_PROFILE names the cargo profile: dev, which the tests build anyway, unless given.
 # AETHER_BUILT names a folder where the programs are built already, so that nothing is built.

@@ -11,7 +11,7 @@
 set -euo pipefail
 steps=${1:-10}
 if ! strace -qq -o /dev/null true 2>/dev/null; then
-    echo "nothing killed: strace is needed, and to be allowed to use it" >&2
+    "$(dirname "$0")/../../../testnet/checks/omit.sh" node/kills "strace is missing or not allowed"
     exit 77
 fi
 built=$("$(dirname "$0")/../../../testnet/built.sh" -p aether-node)

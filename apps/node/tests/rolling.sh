@@ -7,7 +7,9 @@
 set -euo pipefail
 PATH=$PATH:/usr/sbin
 for program in haproxy wrk curl python3; do
-    command -v "$program" >/dev/null || { echo "not tested: $program is needed" >&2; exit 77; }
+    command -v "$program" >/dev/null && continue
+    "$(dirname "$0")/../../../testnet/checks/omit.sh" web/rolling "$program is needed"
+    exit 77
 done
 aether=$("$(dirname "$0")/../../../testnet/built.sh" -p aether-node)/aether
 unset AETHER_BUILT {http,all}_proxy

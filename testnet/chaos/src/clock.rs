@@ -6,11 +6,11 @@
 use std::{
     io,
     sync::{
-        Once,
+        LazyLock, Once,
         atomic::{AtomicBool, AtomicU32, Ordering},
     },
     thread,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use anyhow::Result;
@@ -37,6 +37,13 @@ pub(crate) fn now() -> Duration {
         });
     });
     TICK * TICKS.load(Ordering::Relaxed)
+}
+
+/// Returns the real time since the first call, for measurements and for what nodes promise.
+#[expect(clippy::disallowed_methods, reason = "this module owns the clock")]
+pub(crate) fn real() -> Duration {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed()
 }
 
 /// Prints a line of the history, with this time and that of the nodes' logs.

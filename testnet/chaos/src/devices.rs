@@ -18,7 +18,7 @@ use serde_json::json;
 
 use self::notes::{NAME, SPACE};
 use crate::{
-    clock::{self, PATIENCE, note, now, until},
+    clock::{PATIENCE, note, now, until},
     machine::Machine,
     proto::{
         devices::{
@@ -53,7 +53,7 @@ impl Devices {
     pub(crate) fn new(plan: Plan, programs: Programs) -> Result<Self> {
         let sandbox = Sandbox::find();
         let machine = |device| {
-            let old = programs.old.as_ref().filter(|_| plan.released.contains(&device));
+            let old = plan.released.contains(&device).then(|| programs.old_or_omit()).flatten();
             Machine::new(device, old.unwrap_or(&programs.current), sandbox)
         };
         Ok(Self {
@@ -166,8 +166,7 @@ impl Devices {
             machine.signal("CONT")?;
         } else if !self.awake.contains(&device) {
             machine.spawn()?;
-            let is_up = clock::wait(PATIENCE, || !machine.is_running() || machine.has_started());
-            ensure!(is_up, "node {device} neither starts nor ends");
+            machine.comes_up()?;
         }
         ensure!(machine.is_running(), "node {device} has ended: {}", machine.last_words());
         self.awake.insert(device);
@@ -190,10 +189,7 @@ impl Devices {
 
     fn quit(&mut self, device: usize) -> Result<()> {
         self.awake.remove(&device);
-        let machine = &mut self.machines[device];
-        machine.signal("TERM")?;
-        ensure!(clock::wait(PATIENCE, || !machine.is_running()), "node {device} ignores SIGTERM");
-        Ok(())
+        self.machines[device].end("TERM").map(drop)
     }
 
     fn upgrade(&mut self, device: usize) -> Result<()> {

@@ -5,11 +5,11 @@
 //! ports of a real site, and run only in a [`Sandbox`].
 
 mod authority;
-mod browser;
+pub(crate) mod browser;
 mod origin;
-mod places;
+pub(crate) mod places;
 mod record;
-mod resolver;
+pub(crate) mod resolver;
 mod steps;
 mod visitors;
 
@@ -186,9 +186,7 @@ impl Edges {
 
     fn await_api(&mut self, edge: usize) -> Result<()> {
         let machine = &mut self.machines[edge];
-        let is_up = clock::wait(PATIENCE, || !machine.is_running() || machine.has_started());
-        ensure!(is_up, "edge {edge} neither starts nor ends");
-        ensure!(machine.is_running(), "edge {edge} has ended: {}", machine.last_words());
+        ensure!(machine.comes_up()?, "edge {edge} has ended: {}", machine.last_words());
         Ok(())
     }
 

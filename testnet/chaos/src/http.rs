@@ -14,18 +14,23 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 /// A write that times out may still take effect.
-const TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Api {
     pub(crate) port: u16,
     /// The port of the workload's own listener, if it has one.
     pub(crate) listener_port: u16,
+    pub(crate) timeout: Duration,
 }
 
 impl Api {
     pub(crate) const fn listener(self) -> Self {
         Self { port: self.listener_port, ..self }
+    }
+
+    pub(crate) const fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     pub(crate) fn get(self, path: &str) -> Result<Value> {
@@ -45,22 +50,39 @@ impl Api {
     }
 
     fn request(self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Value> {
+        let headers = format!("Content-Type: {kind}\r\n");
+        let (status, body) = self.exchange(method, path, &headers, body)?;
+        ensure!(status / 100 == 2, Refusal { status, reason: reason(&body) });
+        Ok(if body.is_empty() { Value::Null } else { serde_json::from_str(&body)? })
+    }
+
+    pub(crate) fn connect(self) -> Result<TcpStream> {
         let address = (Ipv4Addr::LOCALHOST, self.port).into();
-        let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
+        let stream = TcpStream::connect_timeout(&address, self.timeout)?;
+        stream.set_read_timeout(Some(self.timeout))?;
+        stream.set_write_timeout(Some(self.timeout))?;
+        Ok(stream)
+    }
+
+    /// Returns the status and the body of any response. Each header ends with a line break.
+    pub(crate) fn exchange(
+        self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &[u8],
+    ) -> Result<(u16, String)> {
+        let mut stream = self.connect()?;
         let head = format!(
-            "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: {kind}\r\n\
-             Content-Length: {}\r\n\r\n",
+            "{method} {path} HTTP/1.0\r\nHost: 127.0.0.1:{}\r\n{headers}Content-Length: {}\r\n\r\n",
+            self.port,
             body.len()
         );
         stream.write_all(&[head.as_bytes(), body].concat())?;
         let mut response = String::new();
         stream.read_to_string(&mut response).context("no answer")?;
         let (head, body) = response.split_once("\r\n\r\n").context("no answer")?;
-        let status: u16 = head.split(' ').nth(1).unwrap_or_default().parse()?;
-        ensure!(status / 100 == 2, Refusal { status, reason: reason(body) });
-        Ok(if body.is_empty() { Value::Null } else { serde_json::from_str(body)? })
+        Ok((head.split(' ').nth(1).unwrap_or_default().parse()?, body.to_owned()))
     }
 }
 

@@ -14,21 +14,28 @@
 //!
 //! A seed repeats the plan, but not the timing of the processes.
 //!
+//! *Scenarios* have fixed steps and checks of their own, such as linearizability. They run on the
+//! same machines, clocks and firewall. The lab uses [`Process`] and [`report`] too.
+//!
 //! # Source layout
 //!
 //! | module | job |
 //! |---|---|
-//! | `proto` | the plan, the laws and the reading of advice, with no clock, file or socket |
+//! | `proto` | plans, laws, checkers of histories and the reading of advice, with no clock, file or socket |
 //! | `clock` | time that passes more slowly on a crowded machine, and waiting |
 //! | `http` | a client of one node's API |
+//! | `report` | measurements and their verdicts |
+//! | `process` | a child process and its log |
 //! | `sandbox` | namespaces, with small disks and a firewall |
 //! | `machine` | a node's process, disk and clock |
+//! | `needs` | the tools that a run needs, and what it omits without them |
 //! | `workloads` | what the nodes keep, one file for each |
 //! | `clients` | the threads that write and read |
 //! | `run` | the operator, who carries out one plan |
 //! | `devices` | devices that share a space, which have plans of their own |
 //! | `edges` | the edges of a site, whose visitors follow DNS; they have plans of their own too |
-//! | `search` | many seeds, each in a process of its own |
+//! | `scenarios` | fixed steps: histories, kills, bad disks and an upgrade |
+//! | `search` | the command line, and a process for each seed or scenario |
 
 mod clients;
 mod clock;
@@ -36,10 +43,14 @@ mod devices;
 mod edges;
 mod http;
 mod machine;
+mod needs;
+mod process;
 mod proto;
+pub mod report;
 mod run;
 mod sandbox;
+mod scenarios;
 mod search;
 mod workloads;
 
-pub use self::search::{MissingTool, Search};
+pub use self::{needs::MissingTool, process::Process, search::Search};

@@ -3,22 +3,23 @@
 use std::{
     env,
     fs::{self, File},
-    io::{Read as _, Seek as _, SeekFrom, Write as _},
+    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     net::{Ipv4Addr, TcpListener, UdpSocket},
     ops::Range,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     thread,
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::{
-    clock,
-    http::Api,
+    clock::{self, PATIENCE},
+    http::{self, Api},
+    process::{Process, tool},
     proto::dice::Dice,
-    sandbox::{self, Endpoint, Sandbox, tool},
+    sandbox::{self, Endpoint, Sandbox},
 };
 
 const KEY: &str = "identity.key";
@@ -57,12 +58,20 @@ impl Reply {
     pub(crate) fn is_ok(&self) -> bool {
         self.status == Some(0)
     }
+
+    pub(crate) fn text(&self) -> String {
+        format!("{}\n{}", self.output, self.errors)
+    }
 }
 
 pub(crate) struct Machine {
     /// The name of the disk's folder, and of the files beside it.
     pub(crate) name: String,
     pub(crate) program: PathBuf,
+    /// The command that runs the node.
+    pub(crate) role: String,
+    /// Variables for the node and its commands.
+    pub(crate) variables: Vec<(&'static str, &'static str)>,
     pub(crate) faketime: Option<String>,
     pub(crate) port: u16,
     pub(crate) api: Api,
@@ -70,15 +79,25 @@ pub(crate) struct Machine {
     pub(crate) peer: String,
     /// Whether the node has an `/etc/hosts` of its own.
     has_hosts: bool,
-    process: Option<Child>,
+    pub(crate) process: Option<Process>,
     _claims: Vec<UdpSocket>,
 }
 
 impl Machine {
     pub(crate) fn new(index: usize, program: &Path, sandbox: Option<Sandbox>) -> Result<Self> {
+        let machine = Self::on_host_disk(index, program, sandbox)?;
+        sandbox.map(|sandbox| sandbox.mount_disk(&machine.name)).transpose()?;
+        Ok(machine)
+    }
+
+    /// Returns a machine whose syncs take real time, and whose disk can't be filled.
+    pub(crate) fn on_host_disk(
+        index: usize,
+        program: &Path,
+        sandbox: Option<Sandbox>,
+    ) -> Result<Self> {
         let name = format!("node{index}");
         fs::create_dir(&name)?;
-        sandbox.map(|sandbox| sandbox.mount_disk(&name)).transpose()?;
         let mut claims = Vec::new();
         let mut port = |first: u16| match sandbox {
             Some(_) => anyhow::Ok(first + u16::try_from(index)?),
@@ -87,9 +106,11 @@ impl Machine {
         Ok(Self {
             name,
             program: program.to_owned(),
+            role: "run".to_owned(),
+            variables: vec![("AETHER_SYSTEM_CONFIG", "")],
             faketime: None,
             port: port(4100)?,
-            api: Api { port: port(7100)?, listener_port: port(8100)? },
+            api: Api { port: port(7100)?, listener_port: port(8100)?, timeout: http::TIMEOUT },
             peer: String::new(),
             has_hosts: false,
             process: None,
@@ -110,7 +131,7 @@ impl Machine {
     }
 
     pub(crate) fn endpoint(&self) -> Endpoint {
-        Endpoint { port: self.port, pid: self.process.as_ref().map(Child::id) }
+        Endpoint { port: self.port, pid: self.process.as_ref().map(Process::id) }
     }
 
     /// Makes a name lead to an address for this node alone. That needs a sandbox.
@@ -121,30 +142,47 @@ impl Machine {
 
     /// Adds the node's environment and options to a command that runs the program.
     fn aether(&self, mut command: Command) -> Result<Command> {
-        command.env_clear().env("HOME", env::current_dir()?).env("AETHER_SYSTEM_CONFIG", "");
+        command.env_clear().env("HOME", env::current_dir()?);
         command.args(["--data", &self.data(), "--config", &self.file("toml")]).stdin(Stdio::null());
+        command.envs(self.variables.iter().copied());
         Ok(command)
     }
 
     /// Runs a command of the program, and interrupts it after `limit`.
     pub(crate) fn command(&self, line: &str, limit: Duration) -> Result<Reply> {
         let mut command = self.aether(Command::new(&self.program))?;
-        command.stdout(File::create("stdout")?).stderr(File::create("stderr")?);
+        let output = tempfile::tempfile()?;
+        let errors = tempfile::tempfile()?;
+        command.stdout(output.try_clone()?).stderr(errors.try_clone()?);
         let mut child = command.args(line.split_whitespace()).spawn()?;
         clock::wait(limit, || !matches!(child.try_wait(), Ok(None)));
         child.kill()?;
         let status = child.wait()?.code();
-        let read = |file| fs::read_to_string(file).map(|text| text.trim().to_owned());
-        Ok(Reply { status, output: read("stdout")?, errors: read("stderr")? })
+        let read = |mut file: File| {
+            file.rewind()?;
+            io::read_to_string(file).map(|text| text.trim().to_owned())
+        };
+        Ok(Reply { status, output: read(output)?, errors: read(errors)? })
+    }
+
+    /// Runs a command that must succeed.
+    pub(crate) fn must(&self, line: &str) -> Result<Reply> {
+        let reply = self.command(line, PATIENCE)?;
+        ensure!(reply.is_ok(), "`{line:.80}` failed at {}: {}", self.name, reply.text());
+        Ok(reply)
+    }
+
+    /// Runs a command that must succeed, and returns its JSON.
+    pub(crate) fn ask(&self, line: &str) -> Result<serde_json::Value> {
+        Ok(serde_json::from_str(&self.must(&format!("{line} -o json"))?.output)?)
     }
 
     pub(crate) fn spawn(&mut self) -> Result<()> {
-        let log = File::options().create(true).append(true).open(self.file("log"))?;
         let mut command = self.aether(match self.has_hosts {
             true => sandbox::with_hosts(&self.file("hosts"), &self.program),
             false => Command::new(&self.program),
         })?;
-        command.arg("run").stdout(log.try_clone()?).stderr(log);
+        command.args(self.role.split_whitespace());
         command.envs(env::var_os(LOG_FILTER).map(|filter| (LOG_FILTER, filter)));
         if let Some(library) = &self.faketime {
             command.envs([
@@ -156,40 +194,69 @@ impl Machine {
                 ("NO_FAKE_STAT", "1"),
             ]);
         }
-        self.process = Some(command.spawn().context("can't start the node")?);
+        let process = Process::spawn(&mut command, self.file("log"));
+        self.process = Some(process.context("can't start the node")?);
         Ok(())
     }
 
     /// Whether the present process has published its API and answers there. Learns its peer id.
-    pub(crate) fn has_started(&mut self) -> bool {
-        let file = fs::read(format!("{}/api.json", self.data())).unwrap_or_default();
-        let file: serde_json::Value = serde_json::from_slice(&file).unwrap_or_default();
-        let Some(peer) = file["peer"].as_str() else { return false };
+    fn has_started(&mut self) -> bool {
+        let file = self.process.as_ref().and_then(|process| process.api_file(self.data()));
+        let Some(peer) = file.as_ref().and_then(|file| file["peer"].as_str()) else { return false };
         peer.clone_into(&mut self.peer);
-        file["pid"].as_u64() == self.endpoint().pid.map(u64::from)
-            && self.api.get("/v1/groups").is_ok()
+        self.api.get("/v1/groups").is_ok()
+    }
+
+    /// Waits until a new process answers or has ended, and returns whether it runs.
+    pub(crate) fn comes_up(&mut self) -> Result<bool> {
+        let is_decided = clock::wait(PATIENCE, || !self.is_running() || self.has_started());
+        ensure!(is_decided, "{} neither starts nor ends", self.name);
+        Ok(self.is_running())
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
-        self.process.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+        self.process.as_mut().is_some_and(Process::is_running)
     }
 
     pub(crate) fn signal(&mut self, name: &str) -> Result<()> {
-        if let (true, Some(pid)) = (self.is_running(), self.endpoint().pid) {
-            tool("sh", &["-c", &format!("kill -s {name} {pid}")])?;
+        if let (true, Some(process)) = (self.is_running(), &self.process) {
+            process.signal(name)?;
         }
         Ok(())
     }
 
+    /// Ends the node by a signal, and returns whether it has stopped cleanly.
+    pub(crate) fn end(&mut self, signal: &str) -> Result<bool> {
+        self.signal(signal)?;
+        self.signal("CONT")?;
+        ensure!(clock::wait(PATIENCE, || !self.is_running()), "{} ignores SIG{signal}", self.name);
+        let status = self.process.take().map(Process::wait).transpose()?;
+        Ok(status.is_some_and(|status| status.success()))
+    }
+
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.process.take() {
-            let _ = child.kill().and_then(|()| child.wait());
-        }
+        self.process = None;
+    }
+
+    /// Attaches strace, which tampers with the node's system calls until it ends.
+    pub(crate) fn trace(&self, options: &str) -> Result<Process> {
+        let pid = self.endpoint().pid.context("the node to trace isn't running")?;
+        fs::write(self.file("strace"), "")?;
+        let mut strace = Command::new("strace");
+        strace.args(["-f", "-p", &pid.to_string()]).args(options.split_whitespace());
+        let strace = Process::spawn(&mut strace, self.file("strace"))?;
+        clock::until(|| contains(&self.read("strace"), "attached"))?;
+        Ok(strace)
+    }
+
+    /// Returns one of the files beside the disk, which is empty if it is missing.
+    pub(crate) fn read(&self, extension: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.file(extension)).unwrap_or_default()).into_owned()
     }
 
     /// Returns the error with which the node has ended, or else the end of its log.
     pub(crate) fn last_words(&self) -> String {
-        let log = fs::read_to_string(self.file("log")).unwrap_or_default();
+        let log = self.read("log");
         let lines: Vec<&str> = log.lines().collect();
         let last = &lines[lines.len().saturating_sub(6)..];
         last[last.iter().rposition(|line| line.starts_with("error")).unwrap_or(0)..].join(" ")
@@ -246,20 +313,24 @@ impl Machine {
         let (length, path) = &files[dice.below(among)];
         let within = dice.pick(&[64, usize::MAX]).min(*length);
         let offset = (length - 1 - dice.below(within)) as u64;
-        let mut file = File::options().read(true).write(true).open(path)?;
-        let mut byte = [0];
-        file.seek(SeekFrom::Start(offset))?;
-        file.read_exact(&mut byte)?;
-        file.seek(SeekFrom::Start(offset))?;
-        file.write_all(&[byte[0] ^ (1 << dice.below(8))])?;
+        flip(path, offset, dice.below(8))?;
         Ok(format!("byte {offset} of {length} in {}", path.display()))
     }
 }
 
-impl Drop for Machine {
-    fn drop(&mut self) {
-        self.kill();
-    }
+/// Fails unless a program's output has these words.
+pub(crate) fn contains(text: &str, words: &str) -> Result<()> {
+    ensure!(text.contains(words), "expected {words:?} in: {text}");
+    Ok(())
+}
+
+pub(crate) fn flip(path: &Path, offset: u64, bit: usize) -> io::Result<()> {
+    let mut file = File::options().read(true).write(true).open(path)?;
+    let mut byte = [0];
+    file.seek(SeekFrom::Start(offset))?;
+    file.read_exact(&mut byte)?;
+    file.seek(SeekFrom::Start(offset))?;
+    file.write_all(&[byte[0] ^ (1 << bit)])
 }
 
 /// Collects the files in a folder, with their lengths before the zeros that are allocated ahead.

@@ -1,5 +1,5 @@
-//! `aether-chaos`: exits with 1 if a seed has failed, with 77 if the machine lacks a tool, and
-//! with 2 if no seed could be tried for another reason.
+//! `aether-chaos`: exits with 1 if a seed or scenario has failed, with 77 if the machine lacks a
+//! tool, and with 2 if nothing could be tried for another reason.
 
 use std::process::ExitCode;
 

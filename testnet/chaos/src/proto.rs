@@ -4,5 +4,8 @@ pub(crate) mod advice;
 pub(crate) mod devices;
 pub(crate) mod dice;
 pub(crate) mod edges;
+pub(crate) mod effects;
+pub(crate) mod history;
 pub(crate) mod laws;
+pub(crate) mod lease;
 pub(crate) mod plan;

@@ -21,6 +21,7 @@ use crate::{
     clients::Clients,
     clock::{self, PATIENCE, now},
     machine::{Machine, find_faketime},
+    needs,
     proto::{
         dice::Dice,
         laws::Rule,
@@ -33,6 +34,17 @@ use crate::{
 pub(crate) struct Programs {
     pub(crate) current: PathBuf,
     pub(crate) old: Option<PathBuf>,
+}
+
+impl Programs {
+    /// Returns the last release's program, or reports that there is none.
+    pub(crate) fn old_or_omit(&self) -> Option<&PathBuf> {
+        if self.old.is_none() {
+            let reason = "a node of the last release needs its program: name it with --old";
+            aether_checks::omit("chaos/old-release", reason);
+        }
+        self.old.as_ref()
+    }
 }
 
 pub(crate) struct Outcome {
@@ -66,13 +78,23 @@ impl Run {
     pub(crate) fn new(plan: Plan, programs: Programs) -> Result<Self> {
         let workload = workloads::ALL.into_iter().find(|one| one.name() == plan.setting.workload);
         let workload = workload.context("the plan names no workload")?;
-        let faults = plan.troubles().flat_map(|trouble| &trouble.faults);
-        let clocks = faults.filter(|(fault, _)| matches!(fault, Fault::Clock(_))).count();
+        let has = |is_meant: fn(Fault) -> bool| {
+            plan.troubles().any(|trouble| !trouble.struck(is_meant).is_empty())
+        };
+        let sandbox = Sandbox::find();
+        let needs_sandbox = has(|fault| matches!(fault, Fault::Cut | Fault::FullDisk));
+        if sandbox.is_none() && (needs_sandbox || plan.setting.narrow.is_some()) {
+            needs::NAMESPACES.omit();
+        }
+        let faketime = has(|fault| matches!(fault, Fault::Clock(_))).then(find_faketime);
+        if faketime == Some(None) {
+            needs::CLOCKS.omit();
+        }
         Ok(Self {
             workload,
             programs,
-            sandbox: Sandbox::find(),
-            faketime: (clocks > 0).then(find_faketime).flatten(),
+            sandbox,
+            faketime: faketime.flatten(),
             dice: Dice::new(!plan.seed),
             machines: Vec::new(),
             clients: Clients::new(workload),

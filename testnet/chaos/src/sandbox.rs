@@ -9,7 +9,9 @@ use std::{
     process::{self, Command},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
+
+use crate::process::tool;
 
 /// Prepares new namespaces, and executes its arguments in them.
 const SETUP: &str = r#"ip link set lo up &&
@@ -47,19 +49,12 @@ fn path() -> OsString {
     path
 }
 
-/// Runs a tool that must succeed, and returns its output.
-pub(crate) fn tool(program: &str, arguments: &[&str]) -> Result<String> {
-    let output = Command::new(program).args(arguments).output();
-    let output = output.with_context(|| format!("can't run {program}"))?;
-    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
 /// Proof that this process was started by [`enter`]. The host's firewall and mounts are never used.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sandbox(());
 
-/// A node as the firewall knows it.
+/// A node as the firewall knows it. It listens for TCP and QUIC on the same port.
+#[derive(Clone, Copy)]
 pub(crate) struct Endpoint {
     pub(crate) port: u16,
     pub(crate) pid: Option<u32>,
@@ -76,10 +71,14 @@ impl Sandbox {
 
     /// Shrinks a disk to what is on it. That fails if a write comes in between.
     pub(crate) fn fill_disk(self, folder: &str) -> Result<()> {
+        self.leave_free(folder, 0)
+    }
+
+    pub(crate) fn leave_free(self, folder: &str, mebibytes: u64) -> Result<()> {
         let used = tool("df", &["-k", "--output=used", folder])?;
         let used: u64 = used.lines().last().unwrap_or_default().trim().parse()?;
         // A size of 0 would mean no limit.
-        self.remount(folder, &format!("size={}k", used.max(4)))
+        self.remount(folder, &format!("size={}k", used.max(4) + 1024 * mebibytes))
     }
 
     pub(crate) fn free_disk(self, folder: &str) -> Result<()> {
@@ -93,17 +92,27 @@ impl Sandbox {
 
     /// Drops all packets between two sides. Clients still reach both.
     pub(crate) fn cut(self, one: &[Endpoint], other: &[Endpoint]) -> Result<()> {
+        self.cut_links(&[one, other].concat(), &[(one, other), (other, one)])
+    }
+
+    /// Drops the packets from the first side of each link to its second. `all` lists every node.
+    pub(crate) fn cut_links(
+        self,
+        all: &[Endpoint],
+        links: &[(&[Endpoint], &[Endpoint])],
+    ) -> Result<()> {
         // A node dials from the port that it listens on, or else from one that doesn't tell who it
         // is. No more connections of that kind are made, and those that exist are looked up.
-        let all = format!("{{ {}, {} }}", ports(one, ""), ports(other, ""));
-        self.swallow(&format!("tcp flags == syn tcp dport {all} tcp sport != {all}"))?;
-        let sockets = tool("ss", &["-Htnp"])?;
-        for (from, to) in [(one, other), (other, one)] {
-            let from = ports(from, &sockets);
-            self.swallow(&format!(
-                "tcp sport {{ {from} }} tcp dport {{ {} }}",
-                ports(to, &sockets)
-            ))?;
+        let listening = ports(all, "");
+        self.swallow(&format!("tcp flags == syn tcp dport {listening} tcp sport != {listening}"))?;
+        let tcp = tool("ss", &["-Htnp"])?;
+        let udp = tool("ss", &["-Huanp"])?;
+        self.swallow(&format!("udp dport {listening} udp sport != {}", ports(all, &udp)))?;
+        for (protocol, sockets) in [("tcp", tcp), ("udp", udp)] {
+            for (from, to) in links {
+                let [from, to] = [from, to].map(|side| ports(side, &sockets));
+                self.swallow(&format!("{protocol} sport {from} {protocol} dport {to}"))?;
+            }
         }
         Ok(())
     }
@@ -151,5 +160,5 @@ fn ports(nodes: &[Endpoint], sockets: &str) -> String {
         let own = own.filter_map(|line| line.split_whitespace().nth(3)?.rsplit(':').next());
         ports.extend(own.map(str::to_owned));
     }
-    ports.join(", ")
+    format!("{{ {} }}", ports.join(", "))
 }

@@ -1,11 +1,12 @@
-//! Tries many seeds, each in a process and a folder of its own.
+//! Tries many seeds or one scenario, each in a process and a folder of its own.
 
 use std::{
-    collections::BTreeMap,
-    env, fmt, fs, io,
+    collections::{BTreeMap, BTreeSet},
+    env, fs, io,
     num::NonZeroUsize,
     ops::Range,
-    path::{Path, PathBuf},
+    panic,
+    path::{self, Path, PathBuf},
     process::{self, Command, Stdio},
     sync::Mutex,
     thread,
@@ -13,14 +14,18 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
+use tempfile::TempDir;
 
 use crate::{
     devices::Devices,
     edges::Edges,
-    machine::find_faketime,
+    needs::{self, Need},
+    process::tool,
     proto::{devices, edges, plan::Plan},
     run::{Programs, Run},
-    sandbox, workloads,
+    sandbox,
+    scenarios::Scenario,
+    workloads,
 };
 
 /// The file in which a seed's process leaves its counts.
@@ -31,16 +36,20 @@ type Tally = BTreeMap<String, u64>;
 
 /// Tries the aether program in settings, with faults and with an operator that seeds draw.
 #[derive(Debug, Parser)]
-#[command(name = "aether-chaos", version)]
+#[command(name = "aether-chaos", version, subcommand_negates_reqs = true)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
+#[command(subcommand_value_name = "SCENARIO", subcommand_help_heading = "Scenarios")]
 pub struct Search {
+    #[command(subcommand)]
+    scenario: Option<Scenario>,
     /// Seeds, such as 7 or 0..500, which leaves out 500
     #[arg(required = true, value_parser = parse_seeds)]
     seeds: Vec<Range<u64>>,
     /// The program to try [default: aether next to this program]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE")]
     aether: Option<PathBuf>,
     /// The last release's program, which some seeds give to one node
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE")]
     old: Option<PathBuf>,
     /// How many seeds run at a time
     #[arg(long, value_name = "N", default_value = "3")]
@@ -61,14 +70,14 @@ pub struct Search {
     #[arg(long)]
     plans: bool,
     /// Keep all seeds' logs here [default: those of failed seeds, in a temporary folder]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, global = true, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Write how often each thing was done to this file
-    #[arg(long, value_name = "FILE")]
+    /// Write how often each thing was done, or a scenario's measurements, to this file
+    #[arg(long, global = true, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Run one seed in this process and folder
-    #[arg(long, hide = true)]
-    here: bool,
+    /// Run in this process, and in that folder
+    #[arg(long, global = true, hide = true)]
+    here: Option<PathBuf>,
 }
 
 fn parse_seeds(text: &str) -> Result<Range<u64>> {
@@ -80,22 +89,18 @@ fn parse_seeds(text: &str) -> Result<Range<u64>> {
     Ok(seeds)
 }
 
-/// The error of a search that this machine lacks a tool for.
-#[derive(Debug)]
-pub struct MissingTool(&'static str);
-
-impl fmt::Display for MissingTool {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
+/// Returns a command that runs this program again, in new namespaces if the machine allows that.
+fn child() -> Result<Command> {
+    let this = env::current_exe()?;
+    Ok(sandbox::enter(&this).unwrap_or_else(|| Command::new(&this)))
 }
 
-fn check_tools_of_edges() -> Result<()> {
-    let no_sandbox = "edges need iproute2, nftables, and either root or user namespaces";
-    ensure!(sandbox::enter(Path::new("true")).is_some(), MissingTool(no_sandbox));
-    let has_pebble = Command::new("pebble").arg("-help").output().is_ok();
-    ensure!(has_pebble, MissingTool("edges need pebble, the test authority: install it"));
-    Ok(())
+/// Ends a [`child`] from within, with all that it has started.
+fn end_with_nodes() {
+    if sandbox::Sandbox::find().is_none() {
+        let _ = tool("sh", &["-c", &format!("kill -9 -{}", process::id())]);
+    }
+    process::exit(130);
 }
 
 impl Search {
@@ -114,15 +119,17 @@ impl Search {
             });
             return Ok(true);
         }
-        let no_linux = "trying seeds needs Linux: on this system, only --plans works";
-        ensure!(cfg!(target_os = "linux"), MissingTool(no_linux));
-        let programs = self.programs()?;
-        if self.here {
-            return self.run_here(programs);
+        if let Some(folder) = &self.here {
+            return self.run_here(folder);
         }
-        match self.edges {
-            true => check_tools_of_edges()?,
-            false => self.name_omissions(),
+        if let Some(scenario) = &self.scenario {
+            return self.run_scenario(scenario);
+        }
+        needs::LINUX.require()?;
+        let programs = self.programs()?;
+        if self.edges {
+            needs::NAMESPACES.require()?;
+            needs::PEBBLE.require()?;
         }
         let seeds = Mutex::new(seeds);
         let next = || seeds.lock().expect("no worker panics").next();
@@ -166,28 +173,25 @@ impl Search {
         })
     }
 
-    fn name_omissions(&self) {
-        let has_sandbox = self.spaces || sandbox::enter(Path::new("true")).is_some();
-        for (is_there, what) in [
-            (has_sandbox, "cuts and full disks, which need namespaces, iproute2 and nftables"),
-            (self.spaces || find_faketime().is_some(), "wrong clocks, which need faketime"),
-            (self.old.is_some(), "nodes of the last release, whose program --old names"),
-        ] {
-            if !is_there && !self.drill {
-                println!("left out: {what}");
-            }
-        }
-    }
-
-    fn run_here(&self, programs: Programs) -> Result<bool> {
+    fn run_here(&self, folder: &Path) -> Result<bool> {
         // The search holds the other end of stdin. If it dies, this process ends with its nodes.
         thread::spawn(|| {
             let _ = io::copy(&mut io::stdin(), &mut io::sink());
-            if sandbox::Sandbox::find().is_none() {
-                let _ = sandbox::tool("sh", &["-c", &format!("kill -9 -{}", process::id())]);
-            }
-            process::exit(130);
+            end_with_nodes();
         });
+        let programs = self.programs()?;
+        let json = self.json.as_ref().map(path::absolute).transpose()?;
+        env::set_current_dir(folder)?;
+        if let Some(scenario) = &self.scenario {
+            // The other threads would wait for the one that has panicked.
+            panic::set_hook(Box::new(|panic| {
+                eprintln!("{panic}");
+                end_with_nodes();
+            }));
+            let report = scenario.perform(programs);
+            json.map(|file| report.write_json(&file)).transpose().context("can't write --json")?;
+            return Ok(report.is_ok());
+        }
         let seed = self.seeds[0].start;
         let outcome = match (self.spaces, self.edges) {
             (true, _) => Devices::new(self.devices_plan(seed), programs)?.perform(),
@@ -202,10 +206,36 @@ impl Search {
         if self.private { devices::Plan::draw_private(seed) } else { devices::Plan::draw(seed) }
     }
 
-    fn run_apart(&self, seed: u64, programs: &Programs) -> Result<Tally> {
+    fn new_folder(&self, name: &str) -> Result<TempDir> {
         let parent = self.data.clone().unwrap_or_else(env::temp_dir);
         fs::create_dir_all(&parent).with_context(|| format!("can't make {}", parent.display()))?;
-        let mut folder = tempfile::TempDir::with_prefix_in(format!("chaos-{seed}-"), parent)?;
+        Ok(TempDir::with_prefix_in(format!("chaos-{name}-"), parent)?)
+    }
+
+    /// Runs a [`child`] in a folder, and returns whether it has passed.
+    fn supervise(&self, command: &mut Command, folder: &mut TempDir) -> Result<bool> {
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::process_group(command, 0);
+        let mut child = command.arg("--here").arg(folder.path()).stdin(Stdio::piped()).spawn()?;
+        let _leash = child.stdin.take();
+        let has_passed = child.wait()?.success();
+        folder.disable_cleanup(!has_passed || self.data.is_some());
+        Ok(has_passed)
+    }
+
+    fn run_scenario(&self, scenario: &Scenario) -> Result<bool> {
+        self.programs()?;
+        scenario.needs().into_iter().try_for_each(Need::require)?;
+        let mut folder = self.new_folder(scenario.name())?;
+        let has_passed = self.supervise(child()?.args(env::args_os().skip(1)), &mut folder)?;
+        if !has_passed {
+            println!("  the nodes' logs: {}", folder.path().display());
+        }
+        Ok(has_passed)
+    }
+
+    fn run_apart(&self, seed: u64, programs: &Programs) -> Result<Tally> {
+        let mut folder = self.new_folder(&seed.to_string())?;
         let mut words = vec![seed.to_string(), format!("--aether={}", programs.current.display())];
         words.extend(programs.old.iter().map(|old| format!("--old={}", old.display())));
         words.extend(self.drill.then(|| "--drill".to_owned()));
@@ -216,18 +246,14 @@ impl Search {
         let this = env::current_exe()?;
         let file = folder.path().join("history.txt");
         let report = fs::File::create(&file)?;
-        let mut command = sandbox::enter(&this).unwrap_or_else(|| Command::new(&this));
-        command.args(&words).arg("--here").current_dir(&folder);
-        #[cfg(unix)]
-        std::os::unix::process::CommandExt::process_group(&mut command, 0);
-        command.stdin(Stdio::piped()).stdout(report.try_clone()?).stderr(report);
-        let mut child = command.spawn()?;
-        let _leash = child.stdin.take();
-        let has_passed = child.wait()?.success();
+        let mut command = child()?;
+        command.args(&words).stdout(report.try_clone()?).stderr(report);
+        let has_passed = self.supervise(&mut command, &mut folder)?;
 
-        folder.disable_cleanup(!has_passed || self.data.is_some());
         let report = fs::read_to_string(file)?;
         if has_passed {
+            let omissions = report.lines().filter(|line| line.starts_with("omitted "));
+            BTreeSet::from_iter(omissions).iter().for_each(|line| eprintln!("{line}"));
             println!("{}", report.lines().last().unwrap_or_default());
         } else {
             let logs = folder.path().display();

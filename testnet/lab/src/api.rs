@@ -10,9 +10,7 @@ mod documents;
 mod groups;
 mod ledgers;
 mod maps;
-mod shardmaps;
 mod sites;
-mod stores;
 
 use std::{collections::VecDeque, path::Path, time::Duration};
 
@@ -28,10 +26,6 @@ pub use self::{
     ledgers::{LedgerAccount, Submitted},
     maps::{MapPage, SpaceState},
     sites::{Purged, Site},
-};
-pub(crate) use self::{
-    shardmaps::MapStatus,
-    stores::{BROKER, Paths, STORE, StoreStatus},
 };
 use crate::sse::{SseEvent, SseParser};
 

@@ -1,30 +1,19 @@
 //! The node processes: starting, killing, restarting, and guaranteed cleanup.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
     time::Duration,
 };
 
+use aether_chaos::Process;
 use anyhow::{Context as _, Result, bail};
-use serde::Deserialize;
 use tempfile::TempDir;
 
 use crate::{api::Api, leash};
 
 /// The interval for polling a file or a node.
 const POLL: Duration = Duration::from_millis(50);
-/// The number of log lines shown when a node dies.
-const LOG_LINES: usize = 15;
-
-/// The file in a data folder that holds the URL of the node's API.
-#[derive(Debug, Deserialize)]
-struct ApiFile {
-    api: String,
-    pid: u32,
-}
 
 /// One node of the cluster.
 #[derive(Debug)]
@@ -41,7 +30,7 @@ pub struct Node {
     pub addresses: Vec<String>,
     settings: Vec<(String, String)>,
     api: Option<Api>,
-    child: Option<Child>,
+    child: Option<Process>,
 }
 
 impl Node {
@@ -61,37 +50,20 @@ impl Node {
 
     /// Returns the process id, if the node is running.
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.child.as_ref().map(Process::id)
     }
 
     /// Fails with the tail of the log if the process exited without being killed.
     fn check(&mut self) -> Result<()> {
-        let Some(child) = &mut self.child else { return Ok(()) };
-        let Some(status) = child.try_wait()? else { return Ok(()) };
-        bail!("{} exited unexpectedly ({status}); its log:\n{}", self.name, tail(&self.log))
+        self.child.as_mut().map_or(Ok(()), Process::check)
     }
-
-    /// Kills the process with SIGKILL and waits for it to exit.
-    fn kill(&mut self) -> io::Result<()> {
-        self.api = None;
-        let Some(mut child) = self.child.take() else { return Ok(()) };
-        child.kill()?;
-        child.wait().map(drop)
-    }
-}
-
-/// Returns the last lines of a log.
-fn tail(log: &Path) -> String {
-    let text = fs::read(log).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
 }
 
 /// A set of node processes. Dropping the cluster kills them with SIGKILL, and removes their folders
 /// unless a location was given.
 #[derive(Debug)]
 pub struct Cluster {
+    // Dropped before the folder that they write to.
     nodes: Vec<Node>,
     aether: PathBuf,
     leash: PathBuf,
@@ -99,16 +71,6 @@ pub struct Cluster {
     http: reqwest::Client,
     folder: PathBuf,
     temporary: Option<TempDir>,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            if let Err(error) = node.kill() {
-                let _ = writeln!(io::stderr(), "can't kill {}: {error}", node.name);
-            }
-        }
-    }
 }
 
 impl Cluster {
@@ -165,10 +127,15 @@ impl Cluster {
         &self.folder
     }
 
+    /// Whether that folder outlasts the cluster.
+    pub(crate) fn keeps_data(&self) -> bool {
+        self.temporary.is_none()
+    }
+
     /// Returns a folder with the nodes' logs that outlasts the cluster. Logs in a temporary folder
     /// are copied, without the nodes' data.
     pub fn keep_logs(&self) -> io::Result<PathBuf> {
-        if self.temporary.is_none() {
+        if self.keeps_data() {
             return Ok(self.folder.clone());
         }
         let kept = tempfile::Builder::new().prefix("aether-logs-").tempdir()?;
@@ -211,7 +178,8 @@ impl Cluster {
             }
         }
         for &index in which {
-            self.nodes[index].kill()?;
+            self.nodes[index].api = None;
+            self.nodes[index].child = None;
         }
         Ok(())
     }
@@ -226,13 +194,9 @@ impl Cluster {
         self.signal(index, "CONT")
     }
 
-    /// Sends a signal with the `kill` tool, since the standard library only offers SIGKILL.
     fn signal(&self, index: usize, name: &str) -> Result<()> {
         let node = &self.nodes[index];
-        let pid = node.pid().with_context(|| format!("{} isn't running", node.name))?;
-        let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status()?;
-        anyhow::ensure!(status.success(), "failed to signal {}", node.name);
-        Ok(())
+        node.child.as_ref().with_context(|| format!("{} isn't running", node.name))?.signal(name)
     }
 
     /// Starts stopped nodes with their existing data, and waits until they respond. Their only seed
@@ -263,7 +227,6 @@ impl Cluster {
     fn spawn(&mut self, index: usize) -> Result<()> {
         let seed = if index == 0 { None } else { self.nodes[0].addresses.first().cloned() };
         let node = &self.nodes[index];
-        let log = File::options().create(true).append(true).open(&node.log)?;
         let mut command = leash::command(&self.leash, &self.aether);
         command.args(["run", "--preset", "local", "--api", "127.0.0.1:0", "--mesh", &self.mesh]);
         command.args(["--log-format", "json", "--data"]).arg(&node.data);
@@ -276,26 +239,20 @@ impl Cluster {
         }
         command.envs(node.settings.iter().map(|(key, value)| (key, value)));
         command.env("XDG_CONFIG_HOME", &node.data);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // Ctrl-C should reach only the lab, which stops its nodes itself.
-        #[cfg(unix)]
-        std::os::unix::process::CommandExt::process_group(&mut command, 0);
-        self.nodes[index].child = Some(command.spawn()?);
+        self.nodes[index].child = Some(leash::spawn(&mut command, &node.log)?);
         Ok(())
     }
 
     /// Waits until a started node has written `api.json`, then fetches its id and addresses.
     async fn wait_until_ready(&mut self, index: usize) -> Result<()> {
         let node = &mut self.nodes[index];
-        let file = node.data.join("api.json");
         let url = loop {
             node.check()?;
-            // A file left over from before a restart has a different pid.
-            let found = fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
-            match found {
-                Some(ApiFile { api, pid }) if Some(pid) == node.pid() => break api,
-                _ => tokio::time::sleep(POLL).await,
+            let file = node.child.as_ref().and_then(|child| child.api_file(&node.data));
+            if let Some(url) = file.as_ref().and_then(|file| file["api"].as_str()) {
+                break url.to_owned();
             }
+            tokio::time::sleep(POLL).await;
         };
         let api = Api::new(self.http.clone(), url);
         let status = api.status().await.with_context(|| format!("no status from {}", node.name))?;
@@ -341,15 +298,5 @@ mod tests {
         drop(cluster);
         assert_eq!(fs::read_to_string(kept.join("node1.log")).unwrap(), "started");
         fs::remove_dir_all(kept).unwrap();
-    }
-
-    #[test]
-    fn the_end_of_a_log_is_shown() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = folder.path().join("log");
-        assert_eq!(tail(&log), "");
-        let lines: Vec<String> = (0..40).map(|line| line.to_string()).collect();
-        fs::write(&log, lines.join("\n")).unwrap();
-        assert_eq!(tail(&log), lines[25..].join("\n"));
     }
 }

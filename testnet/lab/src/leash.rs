@@ -14,6 +14,8 @@ use std::{
     process::{self, Command},
 };
 
+use aether_chaos::Process;
+
 /// The first argument that makes the lab executable act as a wrapper for a node.
 pub const COMMAND: &str = "leash";
 
@@ -23,6 +25,13 @@ pub fn command(leash: &Path, program: &Path) -> Command {
     let mut command = Command::new(leash);
     command.arg(COMMAND).arg(process::id().to_string()).arg(program);
     command
+}
+
+/// Starts a [`command`] that writes to a log. Ctrl-C reaches only the lab, which stops it itself.
+pub(crate) fn spawn(command: &mut Command, log: &Path) -> io::Result<Process> {
+    #[cfg(unix)]
+    std::os::unix::process::CommandExt::process_group(command, 0);
+    Process::spawn(command, log)
 }
 
 /// Requests the parent-death signal and executes a node, given the arguments after [`COMMAND`].
@@ -37,12 +46,12 @@ pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<Infallible> {
 
 /// Replaces this process by a command. Returns only on error.
 #[cfg(unix)]
-pub(crate) fn exec(command: &mut Command) -> io::Error {
+fn exec(command: &mut Command) -> io::Error {
     std::os::unix::process::CommandExt::exec(command)
 }
 
 #[cfg(windows)]
-pub(crate) fn exec(_: &mut Command) -> io::Error {
+fn exec(_: &mut Command) -> io::Error {
     io::ErrorKind::Unsupported.into()
 }
 

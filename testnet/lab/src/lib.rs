@@ -4,6 +4,9 @@
 //! command line, `api.json` in the data folder, and the HTTP API. However it exits, it leaves no
 //! processes or folders behind.
 //!
+//! Processes and reports are those of [`aether_chaos`]. Its program runs the stages that cut links,
+//! set clocks or check histories, on nodes of their own.
+//!
 //! In reading order:
 //!
 //! - [`Options`] and [`tour`]: a whole run, from startup to a [`Report`].
@@ -14,7 +17,6 @@
 //!   usage.
 //! - [`equivocator`](mod@equivocator): a validator that signs conflicting votes.
 //! - [`hosts`](mod@hosts): virtual hosts for nodes, with routers and networks between them.
-//! - [`firewall`]: cuts links between the nodes of a lab.
 //! - [`Api`]: a client for one node's API.
 //! - [`leash`]: kills the nodes when the lab dies.
 //!
@@ -49,12 +51,13 @@ mod lab;
 pub mod leash;
 pub mod memory;
 mod progress;
-mod report;
 mod sse;
 mod stages;
-mod store;
 mod traffic;
 mod workers;
+
+use aether_chaos::report;
+pub use aether_chaos::report::{Report, Row, percentile};
 
 pub use self::{
     api::{
@@ -63,7 +66,6 @@ pub use self::{
     },
     cluster::{Cluster, Node},
     lab::{Lab, Options, TOPIC},
-    report::{Report, Row, percentile},
     sse::{SseEvent, SseParser},
     stages::{Stage, tour},
     traffic::{Outcome, Traffic},

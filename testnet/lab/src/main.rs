@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use aether_lab::{Lab, Options, Stage, TOPIC, firewall, leash, tour};
+use aether_lab::{Lab, Options, Stage, TOPIC, leash, tour};
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
 
@@ -61,16 +61,6 @@ fn main() -> ExitCode {
         return fail(&format!("failed to execute the node: {error}"));
     }
     let args = Args::parse();
-    // With `--keep`, the nodes must be reachable from other terminals.
-    if args
-        .stages()
-        .iter()
-        .any(|stage| matches!(stage, Stage::Store | Stage::Shards | Stage::Queue))
-        && !args.keep
-        && let Err(error) = firewall::enter_namespace()
-    {
-        return fail(&format!("can't enter a network namespace: {error}"));
-    }
     // Single-threaded: the nodes need the CPUs, and the thread that spawns them must stay alive.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result =
@@ -118,6 +108,9 @@ async fn run(args: Args) -> Result<ExitCode> {
         None => getrandom::u64().context("failed to generate a seed")? >> 32,
     };
     let stages = args.stages();
+    if args.stages.is_empty() && !stages.contains(&Stage::Flood) {
+        aether_checks::omit("lab/flood", "measuring a flooded node's memory needs Linux");
+    }
     let leash = env::current_exe()?;
     let options = Options {
         aether: args.aether.unwrap_or_else(|| leash.with_file_name("aether")),

@@ -11,16 +11,12 @@ mod evm;
 mod flood;
 mod form;
 mod jobs;
-mod kills;
 mod maps;
-mod outage;
 mod pay;
 mod publish;
 mod restart;
 mod serve;
-mod shards;
 mod spread;
-mod store;
 mod typing;
 
 use std::time::Duration;
@@ -31,7 +27,6 @@ use clap::ValueEnum;
 use crate::{
     api::Agreed,
     lab::{Lab, now},
-    store::Subject,
 };
 
 /// The minimum number of nodes for a default run to include [`Stage::Churn`].
@@ -39,8 +34,6 @@ const MIN_CHURN_NODES: usize = 25;
 
 /// The environment variable that sets the number of kills in stages that kill repeatedly.
 const KILLS_VARIABLE: &str = "AETHER_KILLS";
-/// The environment variable that sets the minimum number of histories to check.
-const HISTORIES_VARIABLE: &str = "AETHER_HISTORIES";
 
 /// One stage of a test run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -159,16 +152,14 @@ impl Stage {
             Self::Spread => spread::run(lab).await,
             Self::Maps => maps::run(lab).await,
             Self::Type => typing::run(lab).await,
-            Self::Kills => kills::run(lab).await,
             Self::Agree => agree::run(lab).await,
             Self::Pay => pay::run(lab).await,
-            Self::Store => store::run(lab, self.name(), Subject::Store).await,
             Self::Edge => edge::run(lab).await,
             Self::Flood => flood::run(lab).await,
             Self::Churn => churn::run(lab).await,
-            Self::Outage => outage::run(lab).await,
-            Self::Shards => shards::run(lab).await,
-            Self::Queue => store::run(lab, self.name(), Subject::Broker).await,
+            Self::Kills | Self::Store | Self::Outage | Self::Shards | Self::Queue => {
+                chaos::run_scenario(lab, self).await
+            }
             Self::Drill => chaos::run(lab, &chaos::DRILL).await,
             Self::Chaos => chaos::run(lab, &chaos::CHAOS).await,
             #[cfg(feature = "evm")]
@@ -201,6 +192,16 @@ pub async fn tour(lab: &mut Lab, stages: &[Stage]) {
             return;
         }
     }
+}
+
+/// Whether the lab has the nodes that a stage needs. If not, reports that the stage is left out.
+fn has_nodes(lab: &Lab, stage: &str, needed: usize) -> bool {
+    let nodes = lab.nodes();
+    if nodes < needed {
+        let reason = format!("the stage {stage} needs {needed} nodes, but there are {nodes}");
+        aether_checks::omit("lab/nodes", reason);
+    }
+    nodes >= needed
 }
 
 /// Restarts a node with other settings, and waits until the mesh has formed again.

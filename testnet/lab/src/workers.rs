@@ -1,12 +1,8 @@
 //! Workers: user programs that run services alongside the nodes.
 
-use std::{
-    fs::File,
-    io,
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::{io, path::PathBuf};
 
+use aether_chaos::Process;
 use anyhow::{Context as _, Result, bail};
 
 use crate::{cluster::Cluster, leash};
@@ -15,16 +11,7 @@ use crate::{cluster::Cluster, leash};
 #[derive(Debug)]
 pub struct Workers {
     program: PathBuf,
-    running: Vec<(String, Child)>,
-}
-
-impl Drop for Workers {
-    fn drop(&mut self) {
-        for (_, worker) in &mut self.running {
-            let _ = worker.kill();
-            let _ = worker.wait();
-        }
-    }
+    running: Vec<(String, Process)>,
 }
 
 impl Workers {
@@ -52,15 +39,11 @@ impl Workers {
         slow: u64,
     ) -> Result<()> {
         let seed = cluster.nodes()[node].addresses.first().context("no listen address")?;
-        let log = File::create(cluster.folder().join(format!("{name}.log")))?;
+        let log = cluster.folder().join(format!("{name}.log"));
         let mut command = leash::command(cluster.leash(), &self.program);
         command.args(["--local", "--mesh", cluster.mesh(), "--seed", seed, "work"]);
         command.args(["--name", name, "--slow", &slow.to_string()]);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // Ctrl-C should reach only the lab, which stops its workers itself.
-        #[cfg(unix)]
-        std::os::unix::process::CommandExt::process_group(&mut command, 0);
-        self.running.push((name.to_owned(), command.spawn()?));
+        self.running.push((name.to_owned(), leash::spawn(&mut command, &log)?));
         Ok(())
     }
 
@@ -82,10 +65,9 @@ impl Workers {
     /// Stops all workers gracefully and waits for them to exit.
     pub fn stop(&mut self) -> io::Result<()> {
         for (_, worker) in &self.running {
-            let kill = format!("kill -INT {}", worker.id());
-            Command::new("sh").args(["-c", &kill]).status()?;
+            worker.signal("INT").map_err(io::Error::other)?;
         }
-        for (_, mut worker) in self.running.drain(..) {
+        for (_, worker) in self.running.drain(..) {
             worker.wait()?;
         }
         Ok(())

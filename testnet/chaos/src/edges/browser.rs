@@ -24,7 +24,7 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Default)]
-pub(super) struct Browser {
+pub(crate) struct Browser {
     tls: Option<Arc<ClientConfig>>,
 }
 
@@ -45,7 +45,7 @@ impl Browser {
         if self.tls.is_some() { 443 } else { 80 }
     }
 
-    pub(super) fn get(
+    pub(crate) fn get(
         &self,
         address: SocketAddr,
         host: &str,

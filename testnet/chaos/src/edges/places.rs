@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 /// The name that visitors ask for.
-pub(super) const NAME: &str = "www.shop.test";
+pub(crate) const NAME: &str = "www.shop.test";
 pub(super) const WILDCARD: &str = "*.shop.test";
 /// The origin's name. Each edge resolves it to another address, so that it can lose it alone.
 pub(super) const ORIGIN: &str = "origin.internal";
@@ -16,7 +16,7 @@ fn octet(number: usize) -> u8 {
 }
 
 /// Returns an edge's public address.
-pub(super) fn edge(index: usize) -> Ipv4Addr {
+pub(crate) fn edge(index: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 1, octet(index + 1))
 }
 

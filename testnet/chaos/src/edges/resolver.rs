@@ -22,8 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const MAX_MESSAGE: usize = 4096;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Answer {
-    pub(super) edges: Vec<usize>,
+pub(crate) struct Answer {
+    pub(crate) edges: Vec<usize>,
     expires: Duration,
 }
 
@@ -66,7 +66,7 @@ fn read(reply: &Message) -> Answer {
 }
 
 /// Asks one edge for the site's addresses.
-pub(super) fn ask(from: Ipv4Addr, server: usize) -> Result<Answer> {
+pub(crate) fn ask(from: Ipv4Addr, server: usize) -> Result<Answer> {
     Ok(read(&exchange(from, server, &query()?)?))
 }
 

@@ -1,5 +1,7 @@
 //! Seeded choices, which are the same on every system.
 
+use std::time::Duration;
+
 use rand_chacha::{
     ChaCha12Rng,
     rand_core::{Rng as _, SeedableRng as _},
@@ -14,6 +16,11 @@ impl Dice {
 
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0.next_u32() as usize % bound
+    }
+
+    /// Returns a time of less than so many milliseconds.
+    pub(crate) fn millis(&mut self, bound: usize) -> Duration {
+        Duration::from_millis(self.below(bound) as u64)
     }
 
     pub(crate) fn one_in(&mut self, count: usize) -> bool {

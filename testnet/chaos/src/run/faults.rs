@@ -11,11 +11,11 @@ use super::{PATIENCE, Run};
 use crate::{
     clock::{self, now},
     machine::Machine,
+    process::tool,
     proto::{
         laws::{Law, NOTICE},
         plan::{Fault, Healing, Trouble},
     },
-    sandbox::tool,
 };
 
 /// The numbers of machines that run a second copy of a node begin here.

@@ -5,13 +5,8 @@ use std::{collections::BTreeSet, fs};
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::{PATIENCE, Run};
-use crate::{
-    clock::{self, now},
-    http::list,
-    machine::Machine,
-    workloads::NAME,
-};
+use super::Run;
+use crate::{clock::now, http::list, machine::Machine, workloads::NAME};
 
 impl Run {
     pub(super) fn new_machine(&self, index: usize) -> Result<Machine> {
@@ -21,7 +16,7 @@ impl Run {
         if let Some((sandbox, kilobits)) = self.sandbox.zip(self.plan.setting.narrow)
             && let Err(error) = sandbox.narrow(machine.port, kilobits)
         {
-            self.clients.note(format!("the narrow link is left out: {error:#}"));
+            aether_checks::omit("chaos/narrow-links", format!("{error:#}"));
         }
         Ok(machine)
     }
@@ -65,9 +60,7 @@ impl Run {
         self.clients.record().judge.on_start(now(), node);
         let machine = &mut self.machines[node];
         machine.spawn()?;
-        let has_come_up = clock::wait(PATIENCE, || !machine.is_running() || machine.has_started());
-        ensure!(has_come_up, "node {node} neither starts nor ends");
-        if !machine.is_running() {
+        if !machine.comes_up()? {
             self.clients.note(format!("node {node} has ended: {}", machine.last_words()));
             return Ok(false);
         }
@@ -113,11 +106,7 @@ impl Run {
         }
         self.clients.note(format!("terminate {node}"));
         self.clients.detach(node);
-        let machine = &mut self.machines[node];
-        machine.signal("TERM")?;
-        machine.signal("CONT")?;
-        ensure!(clock::wait(PATIENCE, || !machine.is_running()), "node {node} ignores SIGTERM");
-        Ok(())
+        self.machines[node].end("TERM").map(drop)
     }
 
     /// Notes that a node's disk can't be counted on.

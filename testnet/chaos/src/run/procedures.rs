@@ -20,7 +20,9 @@ impl Run {
         let all = Vec::from_iter(0..setting.nodes);
         self.machines = all.iter().map(|node| self.new_machine(*node)).collect::<Result<_>>()?;
         self.members.extend(&all);
-        if let (Some(node), Some(old)) = (setting.released, &self.programs.old) {
+        if let Some(node) = setting.released
+            && let Some(old) = self.programs.old_or_omit()
+        {
             self.machines[node].program.clone_from(old);
             self.clients.record().judge.excused = Some(node);
         }

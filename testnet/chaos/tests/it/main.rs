@@ -3,7 +3,9 @@
 use std::process::Command;
 
 fn chaos(arguments: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_aether-chaos")).args(arguments).output();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_aether-chaos"));
+    // No node starts here, so it doesn't matter which faults a seed would leave out.
+    let output = command.args(arguments).env_remove("OMISSIONS_FILE").output();
     let output = output.expect("the program runs");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
@@ -50,11 +52,29 @@ fn a_failure_of_edges_is_repeated_with_their_flag() {
     let folder = folder.path().to_str().unwrap();
     let (status, text) = chaos(&["7", "--edges", "--aether", "/bin/sh", "--data", folder]);
     if status == Some(77) {
-        return assert!(text.contains("edges need "), "{text}");
+        let omission =
+            text.lines().find_map(|line| line.strip_prefix("omitted ")?.split_once(": "));
+        let (name, reason) = omission.expect(&text);
+        return aether_checks::omit(name, reason);
     }
     assert_eq!(status, Some(1), "{text}");
     let (_, plan) = chaos(&["7", "--edges", "--plans"]);
     for part in [&plan, "Round", "has ended", "Recoverable: ", " --edges\n"] {
         assert!(text.contains(part), "no {part:?} in {text}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: seeds run in namespaces")]
+fn a_scenario_whose_nodes_die_is_reported_as_aborted() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    let json = format!("{folder}/rows.json");
+    for name in ["store", "outage", "shards", "queue", "kills"] {
+        let (status, text) = chaos(&[name, "--aether=/bin/sh", "--data", folder, "--json", &json]);
+        assert!(status == Some(1) && text.contains("node0 exited unexpectedly"), "{text}");
+        let mut report = aether_chaos::report::Report::default();
+        report.read_json(json.as_ref()).unwrap();
+        assert!(!report.is_stage_ok(name), "{report:?}");
     }
 }

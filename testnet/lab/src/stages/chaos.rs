@@ -1,10 +1,11 @@
-//! Runs seeds of `aether-chaos`, each on nodes of its own.
+//! Runs seeds and scenarios of `aether-chaos`, each on nodes of its own.
 
-use std::{collections::BTreeMap, env, fs};
+use std::{collections::BTreeMap, env, ffi::OsString, fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use tokio::process::Command;
 
+use super::Stage;
 use crate::{lab::Lab, leash, report::float};
 
 /// A stage that runs seeds.
@@ -57,18 +58,14 @@ pub(super) async fn run(lab: &mut Lab, search: &Search) -> Result<()> {
     let width = super::setting(width, 3)?.max(1);
     let mut tally: BTreeMap<String, usize> = BTreeMap::new();
     if count > 0 {
-        let program = lab.cluster.leash().with_file_name("aether-chaos");
-        ensure!(program.exists(), "{} is missing: build aether-chaos", program.display());
         let file = lab.cluster.folder().join("chaos.json");
-        let mut command = Command::from(leash::command(lab.cluster.leash(), &program));
-        command.arg(format!("{first}..{}", first.saturating_add(count)));
-        command.arg(format!("--at-once={width}")).arg("--json").arg(&file);
-        command.arg("--aether").arg(lab.cluster.aether()).args(search.flags);
+        let seeds = format!("{first}..{}", first.saturating_add(count));
+        let mut words = vec![seeds.into(), format!("--at-once={width}").into()];
+        words.extend(search.flags.iter().map(OsString::from));
         if let Some(old) = env::var_os("AETHER_OLD").filter(|old| !old.is_empty()) {
-            command.arg("--old").arg(old);
+            words.extend(["--old".into(), old]);
         }
-        let status = command.kill_on_drop(true).status().await?;
-        ensure!(matches!(status.code(), Some(0 | 1)), "aether-chaos has ended with {status}");
+        delegate(lab, &words, &file).await?;
         tally = serde_json::from_slice(&fs::read(file).context("aether-chaos left no counts")?)?;
     }
     let counted = |name: &str| tally.get(name).copied().unwrap_or(0);
@@ -78,4 +75,31 @@ pub(super) async fn run(lab: &mut Lab, search: &Search) -> Result<()> {
         lab.report.measure(stage, name, float(counted(name)), "");
     }
     Ok(())
+}
+
+/// Runs the scenario that has a stage's name. It reads the stage's variables itself.
+pub(super) async fn run_scenario(lab: &mut Lab, stage: Stage) -> Result<()> {
+    let mut words = vec![stage.name().into(), format!("--seed={}", lab.draw(1 << 30)).into()];
+    if stage != Stage::Kills {
+        words.push(format!("--nodes={}", lab.nodes()).into());
+    }
+    if lab.cluster.keeps_data() {
+        words.extend(["--data".into(), lab.cluster.folder().into()]);
+    }
+    let file = tempfile::NamedTempFile::new()?;
+    let has_passed = delegate(lab, &words, file.path()).await?;
+    lab.report.read_json(file.path()).context("aether-chaos left no measurements")?;
+    ensure!(has_passed || !lab.report.is_stage_ok(stage.name()), "aether-chaos has failed");
+    Ok(())
+}
+
+/// Runs `aether-chaos`, which writes its results to `json`. Returns whether it has passed.
+async fn delegate(lab: &Lab, words: &[OsString], json: &Path) -> Result<bool> {
+    let program = lab.cluster.leash().with_file_name("aether-chaos");
+    ensure!(program.exists(), "{} is missing: build aether-chaos", program.display());
+    let mut command = Command::from(leash::command(lab.cluster.leash(), &program));
+    command.args(words).arg("--json").arg(json).arg("--aether").arg(lab.cluster.aether());
+    let status = command.kill_on_drop(true).status().await?;
+    ensure!(matches!(status.code(), Some(0 | 1)), "aether-chaos has ended with {status}");
+    Ok(status.success())
 }

@@ -103,8 +103,7 @@ impl Workload {
 }
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
-    if lab.nodes() < NODES {
-        println!("  skipped: the stage needs {NODES} nodes, but there are {}", lab.nodes());
+    if !super::has_nodes(lab, STAGE, NODES) {
         return Ok(());
     }
     let nodes = found(lab).await?.into_iter().map(Some).collect();

@@ -83,8 +83,7 @@ struct Workload {
 }
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
-    if lab.nodes() < NODES {
-        println!("  skipped: the stage needs {NODES} nodes, but there are {}", lab.nodes());
+    if !super::has_nodes(lab, STAGE, NODES) {
         return Ok(());
     }
     let payments = match std::env::var(PAYMENTS_VARIABLE) {

@@ -1,5 +1,6 @@
 //! Integration tests of the lab.
 
 mod networks;
+mod programs;
 mod released;
 mod tour;

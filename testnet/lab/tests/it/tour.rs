@@ -1,54 +1,22 @@
 //! Runs a few stages with real processes, and checks that no process outlives the lab.
 
 use std::{
-    env, fs,
-    path::{Path, PathBuf},
+    fs,
     process::{Child, Command, Stdio},
-    sync::OnceLock,
     thread,
     time::Duration,
 };
 
 use aether_lab::{Lab, Options, Stage, tour};
 
-const LEASH: &str = env!("CARGO_BIN_EXE_aether-lab");
-
-/// Returns the node executable next to the lab's, building it if no other test has.
-pub(crate) fn aether() -> &'static Path {
-    static AETHER: OnceLock<PathBuf> = OnceLock::new();
-    AETHER.get_or_init(|| {
-        let folder = Path::new(LEASH).parent().expect("a program is in a folder");
-        let aether = folder.join("aether");
-        if !aether.is_file() {
-            let profile = match folder.file_name().and_then(|name| name.to_str()) {
-                Some("debug") | None => "dev",
-                Some(profile) => profile,
-            };
-            let target = folder.parent().expect("profiles are in the target folder");
-            let status = Command::new(env!("CARGO"))
-                .args([
-                    "build",
-                    "--workspace",
-                    "--bin=aether",
-                    "--profile",
-                    profile,
-                    "--target-dir",
-                ])
-                .arg(target)
-                .current_dir(env!("CARGO_MANIFEST_DIR"))
-                .status();
-            assert!(status.expect("cargo runs").success(), "aether-node doesn't build");
-        }
-        aether
-    })
-}
+use crate::programs::{LAB, aether};
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: finds processes in /proc")]
 async fn three_nodes_take_the_tour() {
     let options = Options {
         aether: aether().to_owned(),
-        leash: LEASH.into(),
+        leash: LAB.into(),
         nodes: 3,
         seed: 1,
         lines: ["one", "two", "", "vier ü"].map(str::to_owned).into(),
@@ -75,6 +43,19 @@ async fn three_nodes_take_the_tour() {
     }
 }
 
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: the parent-death signal")]
+fn a_delegated_stage_takes_its_variable_and_adds_its_rows() {
+    let json = tempfile::NamedTempFile::new().unwrap();
+    let mut command = Command::new(LAB);
+    command.args(["--nodes=2", "--stages=outage", "--aether"]).arg(aether());
+    let output = command.arg("--json").arg(json.path()).env("AETHER_KILLS", "1").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let rows = fs::read_to_string(&json).unwrap();
+    let row = r#""stage":"outage","metric":"kills of all members","value":1.0"#;
+    assert!(rows.contains(row) && rows.contains("histories not linearizable"), "{rows}");
+}
+
 /// Whether a process exists and is not a zombie.
 fn is_running(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -99,7 +80,7 @@ impl LabProcess {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let input = folder.path().join("input");
         fs::write(&input, "line\n").expect("a file can be written");
-        let mut command = Command::new(LEASH);
+        let mut command = Command::new(LAB);
         command.args(["--nodes", "2", "--keep", "--stages", "form", "--input"]).arg(input);
         command.arg("--aether").arg(aether()).arg("--data").arg(folder.path().join("data"));
         let child =
@@ -160,7 +141,7 @@ fn a_lab_that_is_told_to_stop_stops_its_nodes_first() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: the parent-death signal")]
 fn invalid_options_are_reported() {
     let error = |args: &[&str]| {
-        let output = Command::new(LEASH).args(args).output().unwrap();
+        let output = Command::new(LAB).args(args).output().unwrap();
         assert!(!output.status.success(), "{args:?}");
         String::from_utf8(output.stderr).unwrap()
     };

@@ -19,14 +19,14 @@ use todc_utils::{
 
 /// The state of a key. Both numbers are 0 if it is absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Register {
-    pub(super) value: u64,
+pub(crate) struct Register {
+    pub(crate) value: u64,
     /// The number of puts since the key was created.
-    pub(super) version: u64,
+    pub(crate) version: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
+pub(crate) enum Request {
     Read,
     Put(u64),
     /// Compare-and-swap: adds one if the key has this value.
@@ -35,11 +35,11 @@ pub(super) enum Request {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Response {
+pub(crate) struct Response {
     /// The key's state before the request.
-    pub(super) found: Register,
+    pub(crate) found: Register,
     /// Whether an increment's comparison succeeded.
-    pub(super) is_swapped: bool,
+    pub(crate) is_swapped: bool,
 }
 
 impl Specification for Register {
@@ -93,7 +93,7 @@ impl Specification for Pruned {
 
 /// Calls and responses in real-time order.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(crate) struct History {
     operations: Vec<(Request, Option<Response>)>,
     /// Each event is an operation's index, with `None` for the call or `Some` for the response.
     events: Vec<(usize, Option<Response>)>,
@@ -101,24 +101,24 @@ pub(super) struct History {
 
 impl History {
     /// Returns the number of operations.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.operations.len()
     }
 
     /// Records a request that is about to be sent, and returns its number.
-    pub(super) fn call(&mut self, request: Request) -> usize {
+    pub(crate) fn call(&mut self, request: Request) -> usize {
         self.events.push((self.len(), None));
         self.operations.push((request, None));
         self.len() - 1
     }
 
-    pub(super) fn answer(&mut self, operation: usize, response: Response) {
+    pub(crate) fn answer(&mut self, operation: usize, response: Response) {
         self.operations[operation].1 = Some(response);
         self.events.push((operation, Some(response)));
     }
 
     /// Time and memory are at least quadratic in the length of the history.
-    pub(super) fn is_linearizable(&self) -> bool {
+    pub(crate) fn is_linearizable(&self) -> bool {
         let answered = |number: usize| {
             let (request, response) = self.operations[number];
             (request, response.expect("clients retry until they are answered"))
@@ -173,15 +173,17 @@ mod tests {
 
     /// Runs rounds of four concurrent requests against a store that triggers the bug once.
     fn history(bug: Option<Bug>) -> History {
-        let (mut history, mut state) = (History::default(), Register::default());
+        let mut history = History::default();
+        let mut state = Register::default();
         let mut stale = state;
         for round in 1..=30 {
-            let (bug, before) = (bug.filter(|_| round == 20), state);
+            let bug = bug.filter(|_| round == 20);
+            let before = state;
             let last = if round % 7 == 0 { Request::Delete } else { Request::Put(100 * round) };
             let increment = Request::Increment(state.value);
             let requests = [Request::Read, increment, increment, last];
             // The requests take effect in the reverse order of their calls.
-            let mut calls: Vec<_> = requests.iter().rev().map(|it| history.call(*it)).collect();
+            let mut calls: Vec<_> = requests.iter().rev().map(|one| history.call(*one)).collect();
             calls.reverse();
             for (at, (request, call)) in requests.into_iter().zip(calls).enumerate() {
                 let response = match (bug, at) {
@@ -219,7 +221,8 @@ mod tests {
         let mut history = History::default();
         let first = history.call(Request::Put(7));
         history.answer(first, response(0, 0));
-        let (second, slow) = (history.call(Request::Put(8)), history.call(Request::Read));
+        let second = history.call(Request::Put(8));
+        let slow = history.call(Request::Read);
         history.answer(second, response(7, 1));
         for read in [(); 40].map(|()| history.call(Request::Read)) {
             history.answer(read, response(8, 2));
@@ -230,7 +233,8 @@ mod tests {
 
     #[test]
     fn a_read_may_miss_a_write_only_until_another_has_seen_it() {
-        let (old, new) = (response(0, 0), response(7, 1));
+        let old = response(0, 0);
+        let new = response(7, 1);
         for (reads, is_linearizable) in [([old, new], true), ([new, old], false)] {
             let mut history = History::default();
             let put = history.call(Request::Put(7));

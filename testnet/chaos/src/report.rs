@@ -2,10 +2,10 @@
 
 use std::{fmt, fs, io, path::Path, time::Duration};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// One measured value.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Row {
     /// The stage that took the measurement.
     pub stage: String,
@@ -52,8 +52,7 @@ impl Report {
 
     /// Adds a value with the result of its check.
     pub fn check(&mut self, stage: &str, metric: &str, value: f64, unit: &str, ok: bool) {
-        let (stage, metric, unit) = (stage.to_owned(), metric.to_owned(), unit.to_owned());
-        let row = Row { stage, metric, value, unit, ok };
+        let row = Row { stage: stage.into(), metric: metric.into(), value, unit: unit.into(), ok };
         println!("{}", format!("{row}").trim_end());
         self.rows.push(row);
     }
@@ -78,6 +77,12 @@ impl Report {
         self.rows.iter().filter(|row| row.stage == stage).all(|row| row.ok)
     }
 
+    /// Adds the rows that another process has printed, and written with [`Self::write_json`].
+    pub fn read_json(&mut self, path: &Path) -> io::Result<()> {
+        self.rows.extend(serde_json::from_slice::<Vec<Row>>(&fs::read(path)?)?);
+        Ok(())
+    }
+
     /// Writes the rows as a JSON array, one row per line.
     pub fn write_json(&self, path: &Path) -> io::Result<()> {
         let rows = self.rows.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
@@ -87,7 +92,7 @@ impl Report {
 
 /// Converts a count to a row's value.
 #[expect(clippy::cast_precision_loss, reason = "no count comes near 2^52")]
-pub(crate) fn float(count: usize) -> f64 {
+pub fn float(count: usize) -> f64 {
     count as f64
 }
 
@@ -152,5 +157,7 @@ mod tests {
             {"stage": "publish", "metric": "missing", "value": 1.0, "unit": "", "ok": false},
         ]);
         assert_eq!(found, expected);
+        report.read_json(&file).unwrap();
+        assert_eq!(report.rows()[..2], report.rows()[2..]);
     }
 }

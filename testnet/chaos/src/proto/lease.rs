@@ -5,16 +5,16 @@ use std::time::Duration;
 
 /// The history of one lease. Times are relative to an arbitrary origin.
 #[derive(Debug)]
-pub(super) struct Lease {
-    pub(super) ttl: Duration,
+pub(crate) struct Lease {
+    pub(crate) ttl: Duration,
     /// When the grant and each acknowledged renewal were sent.
-    pub(super) renewals: Vec<Duration>,
+    pub(crate) renewals: Vec<Duration>,
     /// When the first response reported the lease as expired. This is an upper bound on its expiry.
-    pub(super) gone: Duration,
+    pub(crate) gone: Duration,
 }
 
 impl Lease {
-    pub(super) fn has_ended_early(&self) -> bool {
+    pub(crate) fn has_ended_early(&self) -> bool {
         self.renewals.iter().any(|sent| self.gone < *sent + self.ttl)
     }
 }
@@ -25,7 +25,8 @@ mod tests {
 
     fn has_ended_early(renewals: &[u64], gone: u64) -> bool {
         let renewals = renewals.iter().copied().map(Duration::from_millis).collect();
-        let (ttl, gone) = (Duration::from_secs(2), Duration::from_millis(gone));
+        let ttl = Duration::from_secs(2);
+        let gone = Duration::from_millis(gone);
         Lease { ttl, renewals, gone }.has_ended_early()
     }
 

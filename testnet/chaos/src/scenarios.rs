@@ -1,0 +1,106 @@
+//! Runs with fixed steps. Each prints measurements, and fails at an error or a wrong measurement.
+
+mod disks;
+mod edge_hosts;
+mod fleet;
+mod histories;
+mod kills;
+mod store_disks;
+mod upgrade;
+mod writer;
+
+use std::sync::{Mutex, MutexGuard};
+
+use clap::Subcommand;
+
+use self::{
+    fleet::Fleet,
+    histories::{Subject, outage, shards, voters},
+};
+use crate::{
+    machine::Machine,
+    needs::{CLOCKS, NAMESPACES, Need, STRACE},
+    report::Report,
+    run::Programs,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Scenario {
+    /// A store stays linearizable while one voter after another fails
+    Store(histories::Options),
+    /// A store stays linearizable while all members are killed at once
+    Outage(histories::Options),
+    /// A sharded map stays linearizable while shards move and split, and nodes fail
+    Shards(histories::Options),
+    /// A broker loses nothing while one voter after another fails
+    Queue(histories::Options),
+    /// A node that is killed during writes to a space loses nothing
+    Kills(kills::Options),
+    /// A ledger outlasts full disks, and a space a failed sync
+    Disks,
+    /// A store outlasts slow, full and corrupt disks
+    StoreDisks {
+        /// The faults to try
+        #[arg(default_values = ["slow", "full", "journal", "table"])]
+        faults: Vec<store_disks::Fault>,
+    },
+    /// One of three edges has a wrong clock or a full disk
+    EdgeHosts,
+    /// Five nodes are upgraded from --old under load, and lose nothing
+    Upgrade(upgrade::Options),
+}
+
+impl Scenario {
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Store(_) => "store",
+            Self::Outage(_) => "outage",
+            Self::Shards(_) => "shards",
+            Self::Queue(_) => "queue",
+            Self::Kills(_) => "kills",
+            Self::Disks => "disks",
+            Self::StoreDisks { .. } => "store-disks",
+            Self::EdgeHosts => "edge-hosts",
+            Self::Upgrade(_) => "upgrade",
+        }
+    }
+
+    /// Returns what the scenario can't run without.
+    pub(crate) fn needs(&self) -> Vec<Need> {
+        match self {
+            Self::Store(options)
+            | Self::Outage(options)
+            | Self::Shards(options)
+            | Self::Queue(options) => Vec::from_iter(options.clock_jumps.then_some(CLOCKS)),
+            Self::Disks | Self::StoreDisks { .. } => vec![NAMESPACES, STRACE],
+            Self::EdgeHosts => vec![NAMESPACES, CLOCKS],
+            Self::Kills(_) | Self::Upgrade(_) => Vec::new(),
+        }
+    }
+
+    pub(crate) fn perform(&self, programs: Programs) -> Report {
+        let mut fleet = Fleet::new(self.name(), programs);
+        let result = match self {
+            Self::Store(options) => options.run(&mut fleet, Subject::Store, voters::inject_faults),
+            Self::Outage(options) => options.run(&mut fleet, Subject::Store, outage::kill_all),
+            Self::Shards(options) => options.run(&mut fleet, Subject::Map, shards::change),
+            Self::Queue(options) => options.run(&mut fleet, Subject::Broker, voters::inject_faults),
+            Self::Kills(options) => kills::run(&mut fleet, options),
+            Self::Disks => disks::run(&mut fleet),
+            Self::StoreDisks { faults } => store_disks::run(&mut fleet, faults),
+            Self::EdgeHosts => edge_hosts::run(&mut fleet),
+            Self::Upgrade(options) => upgrade::run(&mut fleet, options),
+        };
+        // A node that has crashed tells more than the errors of its clients.
+        if let Err(error) = fleet.check().and(result) {
+            fleet.none("aborted", 1);
+            println!("  {error:#}");
+            fleet.machines.iter().filter(|_| fleet.has_own_disks).for_each(Machine::keep_data);
+        }
+        fleet.report
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("a panic ends the scenario")
+}
