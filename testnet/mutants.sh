@@ -187,6 +187,8 @@ try_crate() {
     cargo test --locked --quiet --package "$crate" --lib --no-run || fail "$crate doesn't compile"
     make_copy
     cd "$work/tree"
+    # CI compiles with Clippy and denies warnings, which many mutants cause.
+    sed -i '1i #![allow(warnings, clippy::all)]' "$folder/src/lib.rs"
     mapfile -t stages < <(sed -n 's/^! \?//p' "$folder/mutants.txt")
     ((${#stages[@]})) || stages=("")
     check_stage 0
@@ -208,8 +210,8 @@ if $is_list; then
     exit
 fi
 
-# CI denies warnings, which many mutants cause. And the quick sizes of tests must catch them.
-unset RUSTC_WORKSPACE_WRAPPER FULL_SIZE
+# The quick sizes of tests must catch the mutants.
+unset FULL_SIZE
 [[ ${CARGO_INCREMENTAL-} != 0 ]] || unset CARGO_INCREMENTAL
 export PROPTEST_MAX_SHRINK_ITERS=0
 target=$(cargo metadata --format-version 1 --no-deps |

@@ -86,16 +86,25 @@ unpack() {
     git -C "$root" archive "$commit" | tar -x -C "$2"
 }
 
-# need_old COMMIT: builds that release's program from the git history, unless AETHER_OLD names it.
+# build_release COMMIT FOLDER: builds FOLDER/aether, with the dependencies that this tree shares.
+build_release() {
+    unpack "$1" "$scratch/release"
+    # Cargo keeps the members that a wrapper compiles apart from this tree's.
+    printf '#!/bin/sh\nexec "$@"\n' | install -D /dev/stdin "$2/rustc"
+    CARGO_BUILD_BUILD_DIR=$(target_folder) RUSTC_WORKSPACE_WRAPPER=$2/rustc CARGO_INCREMENTAL=0 \
+        CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --workspace --bin aether \
+        --manifest-path "$scratch/release/Cargo.toml" --target-dir "$2"
+    mv "$2/debug/aether" "$2"
+}
+
+# need_old COMMIT: sets AETHER_OLD to that release's program, unless it is set. The program is built
+# from the git history once, and kept in the target folder.
 need_old() {
-    local target
+    local kept
     if [[ -z ${AETHER_OLD-} ]]; then
-        target=$(target_folder)/compat/$(commit_of "$1")
-        unpack "$1" "$scratch/release"
-        RUSTC_WORKSPACE_WRAPPER='' CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 \
-            cargo build --locked -p aether-node \
-            --manifest-path "$scratch/release/Cargo.toml" --target-dir "$target"
-        AETHER_OLD=$target/debug/aether
+        kept=$(target_folder)/compat/$(commit_of "$1")
+        AETHER_OLD=$kept/aether
+        [[ -f $AETHER_OLD ]] || build_release "$1" "$kept"
     fi
     [[ -f $AETHER_OLD && -x $AETHER_OLD ]] || fail "$AETHER_OLD isn't a program"
 }

@@ -45,10 +45,10 @@ contents_a1b1ee6() {
     aether queue stream read ORDERS -o json | jq -r '.[] | "\(.subject) b\(.payload.text | @sh)"'
 }
 
-# chain METHOD PARAMETERS FILTER: calls Ethereum's JSON-RPC, and filters the result.
+# chain METHOD PARAMETERS FILTER [PATH]: calls Ethereum's JSON-RPC, and filters the result.
 chain() {
     jq -n "{jsonrpc: \"2.0\", id: 1, method: \"eth_$1\", params: [$2]}" |
-        curl -s --max-time 60 -H 'content-type: application/json' -d @- "$(endpoint evm)" |
+        curl -s --max-time 60 -H 'content-type: application/json' -d @- "$(endpoint evm)${4-}" |
         jq -r ".result | $3"
 }
 
@@ -71,6 +71,27 @@ contents_585bb69() {
     echo "== pipeline"; aether pipeline list -o json | jq -r '.[].name'
     echo "== backup"
     if aether backup verify "$folder/node.backup" >&2; then echo intact; fi
+}
+
+# Version 1 of private spaces, people, attachments and encrypted backups, rules 2 of chains, and
+# rules 3 of ledgers. This node was killed too.
+contents_1820453() {
+    contents_585bb69
+    echo "== private space"
+    aether map export diary days
+    aether doc show diary plan
+    aether attachment get diary photo.bin | sha256sum
+    echo "== person"; aether space members diary | grep -c Owner
+    echo "== compacted space"; aether map export aged status; aether attachment get aged list.txt
+    echo "== strict ledger"
+    # The release has used this id, so nothing is paid again.
+    aether ledger send club "$payee" 7 --id invoice-1 >&2 && aether ledger balance club "$payee"
+    echo "== chain of rules 2"
+    chain getBalance '"0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "latest"' . /second
+    echo "== encrypted backup"
+    echo stored >"$folder/passphrase"
+    aether backup verify "$folder/node.backup.age" --passphrase-file "$folder/passphrase" >&2 &&
+        echo intact
 }
 
 # endpoint NAME: prints the URL of a listener, from the node's banner.

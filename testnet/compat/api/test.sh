@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests the comparison on tiny crates: items may move to another crate, but not change there.
+# Tests the comparisons on tiny crates: items may move to another crate, but not change there.
+# With --quick it tests only the listing.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/../common.sh"
 # shellcheck source=compare.sh
@@ -28,21 +29,46 @@ crate() {
     local options=(--edition 2024 --crate-type lib --out-dir "$1" -L "$1" "${@:3}" "$1/$2.rs")
     mkdir -p "$1"
     cat >"$1/$2.rs"
-    rustc --emit metadata --cap-lints allow "${options[@]}"
-    "$compat/api/rustdoc" "${options[@]}"
+    rustc --emit metadata --cap-lints allow "${options[@]}" &&
+        "$compat/api/rustdoc" "${options[@]}"
 }
 
 # move FOLDER SED-SCRIPT: puts the edited items two crates away.
 move() {
-    sed "$2" items.rs | crate "$1" inner
-    crate "$1" middle --extern inner <<<'pub use inner::*;'
-    crate "$1" outer --extern middle <<<'pub use middle::Client; pub mod api { pub use middle::api::*; }'
+    sed "$2" items.rs | crate "$1" inner &&
+        crate "$1" middle --extern inner <<<'pub use inner::*;' &&
+        crate "$1" outer --extern middle \
+            <<<'pub use middle::Client; pub mod api { pub use middle::api::*; }'
 }
 
 crate released outer <items.rs
 move moved 's/#\[non_exhaustive\]\(.*\) }/\1, #[doc(hidden)] pub _non_exhaustive: () }/'
-compare released moved outer >moved.log 2>&1 || fail "items that have only moved are reported"
+listing released outer >released.txt
 
+# is_reported SED-SCRIPT: whether an edit takes a line from the listing.
+is_reported() {
+    sed "$1" items.rs | crate edited outer || fail "this edit doesn't compile: $1"
+    listing edited outer >edited.txt || fail "no listing after this edit: $1"
+    lost_lines released.txt edited.txt >lost.log
+    [[ -s lost.log ]]
+}
+
+listing moved outer >moved.txt
+[[ -z $(lost_lines released.txt moved.txt) ]] || fail "the listing reports items that have moved"
+! is_reported 's/name: u8/&, pub more: u8/; s/fn read(&self);/& fn more(\&self) {}/
+    s/Client(u8)/Client(u16, u8)/; s/pub fn status/pub fn more() {} pub const fn status/' ||
+    fail "the listing reports compatible changes"
+for edit in '/fn status/d' '/derive/d' 's/peers: u8/&, pub more: u8/' 's/peers: u8/&, more: u8/' \
+    's/Reader/&, Writer/' 's/Client(u8)/Client(*const u8)/' 's/name: u8/name: u16/' \
+    's/fn read(&self);/& fn more(\&self);/' 's/status(&self/&, _: u8/' 's/trait Source/&: Send/' \
+    's/pub enum/#[non_exhaustive] &/' 's/pub fn status/pub(crate) fn status/'; do
+    is_reported "$edit" || fail "the listing misses this edit: $edit"
+done
+echo "the listing follows items into other crates"
+[[ ${1-} != --quick ]] || exit 0
+
+need_checker
+compare released moved outer >moved.log 2>&1 || fail "items that have only moved are reported"
 move changed '/fn status/d; /derive/d; s/peers: u8/&, pub more: u8/; s/Reader/&, Writer/
     s/Client(u8)/Client(*const u8)/; s/fn read(&self);/& fn more();/'
 for old in released moved; do
