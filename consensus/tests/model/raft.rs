@@ -25,7 +25,7 @@
 //!
 //! # State space size
 //!
-//! These are the budgets with `FULL_SIZE=1`. By default, five have an election or a deviation less.
+//! These are the budgets with `FULL_SIZE=1`. By default, four have an election or a deviation less.
 //!
 //! | voters | elections | heartbeats | proposals | reads | removals | deviations | states |
 //! |---|---|---|---|---|---|---|---|
@@ -195,5 +195,5 @@ fn a_follower_commits_its_own_proposal() {
     let forwarded = Budget { elections: 1, forwarded: 1, deviations: 1, ..NOTHING };
     exhaust(3, Budget { reads: 1, ..forwarded });
     exhaust(3, Budget { removals: 1, deviations: size(0, 1), ..forwarded });
-    exhaust(2, Budget { heartbeats: 1, deviations: size(0, 1), ..forwarded });
+    exhaust(2, Budget { heartbeats: 1, ..forwarded });
 }

@@ -127,7 +127,7 @@ impl Tally {
 #[test]
 fn a_spoilt_change_is_refused_or_is_just_what_automerge_writes() {
     let mut tally = Tally::default();
-    for seed in 0..60 {
+    for seed in 0..aether_checks::size(15, 60) {
         let history = history(seed);
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let mut past = Past::default();
@@ -139,7 +139,11 @@ fn a_spoilt_change_is_refused_or_is_just_what_automerge_writes() {
             past.follow(change);
         }
     }
-    assert!(tally.accepted > 1_000 && tally.applied > 300, "{tally:?}");
+    assert!(
+        tally.accepted > aether_checks::size(250, 1_000)
+            && tally.applied > aether_checks::size(75, 300),
+        "{tally:?}"
+    );
     for rule in
         [Rule::A1, Rule::A4, Rule::A5, Rule::A6, Rule::A7, Rule::A9, Rule::B1, Rule::B2, Rule::B3]
     {
@@ -168,7 +172,7 @@ fn mutate_op(rng: &mut ChaCha12Rng, ops: &mut Vec<legacy::Op>) {
 #[test]
 fn a_lie_in_the_right_encoding_is_never_refused_for_its_encoding() {
     let mut tally = Tally::default();
-    for seed in 100..140 {
+    for seed in 100..aether_checks::size(110, 140) {
         let history = history(seed);
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let mut past = Past::default();
@@ -185,7 +189,7 @@ fn a_lie_in_the_right_encoding_is_never_refused_for_its_encoding() {
             past.follow(change);
         }
     }
-    assert!(tally.accepted > 1_000, "{tally:?}");
+    assert!(tally.accepted > aether_checks::size(250, 1_000), "{tally:?}");
     use Rule::{A2, A7, A8, A10, B4, B5, B6, B7};
     for rule in [A2, A7, A8, A10, B4, B5, B6, B7] {
         assert!(tally.refused.contains_key(&rule), "nothing broke {rule:?}: {tally:?}");

@@ -85,7 +85,7 @@ pub(crate) fn agree(ours: &Change<'_>, theirs: &automerge::Change) {
 #[test]
 fn every_change_that_automerge_writes_is_accepted_and_means_the_same() {
     let mut changes = 0;
-    for seed in 0..150 {
+    for seed in 0..aether_checks::size(30, 150) {
         let mut world = World::new(seed);
         for _ in 0..40 {
             let Some(theirs) = world.step() else { continue };
@@ -103,7 +103,7 @@ fn every_change_that_automerge_writes_is_accepted_and_means_the_same() {
             agree(&ours, &theirs);
         }
     }
-    assert!(changes > 2_000, "only {changes}");
+    assert!(changes > aether_checks::size(400, 2_000), "only {changes}");
 }
 
 /// Returns a change in which one actor types `letters` letters.

@@ -410,7 +410,7 @@ fn all_replicas_end_with_what_plain_automerge_ends_with() {
     }
     let template = Template::text();
     let (_, chunk) = template.change().unwrap();
-    for seed in 0..12 {
+    for seed in 0..aether_checks::size(4, 12) {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let agents = rng.random_range(2..5);
         let history = |actors: &[ActorId]| generate(&mut rng, &actors[..agents], chunk);

@@ -45,8 +45,8 @@ async fn three_nodes_become_a_mesh() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_nodes_become_a_mesh() {
-    forms(10).await;
+async fn several_nodes_become_a_mesh() {
+    forms(aether_checks::size(7, 10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,9 +57,9 @@ async fn twenty_five_nodes_become_a_mesh() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mesh_stays_one_under_churn() {
-    let mut nodes = nodes("churn", 10).await;
+    let mut nodes = nodes("churn", aether_checks::size(6, 10)).await;
     all_know_all(&nodes).await;
-    for round in 0..3 {
+    for round in 0..aether_checks::size(2, 3) {
         // Nodes are dropped abruptly and replaced. The first seed node is dropped in the second
         // round.
         let gone: Vec<_> = nodes.drain(round..round + 3).collect();

@@ -161,14 +161,14 @@ async fn web_pages_are_kept_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_messages_stream_through_in_order() {
-    const COUNT: u64 = 20_000;
+    let count: u64 = aether_checks::size(3_000, 20_000);
     let (alice, bob) = Node::pair("many").await;
     let mut events = bob.client.subscribe("t").await.unwrap();
     let messages =
-        futures::stream::iter((0..COUNT).map(|n| Ok::<_, std::io::Error>(format!("{n}"))));
+        futures::stream::iter((0..count).map(|n| Ok::<_, std::io::Error>(format!("{n}"))));
     let publishing = alice.client.publish("t", messages, 1, Duration::from_secs(60));
     let reading = async {
-        for expected in 0..COUNT {
+        for expected in 0..count {
             match within("a message", events.next()).await.unwrap().unwrap() {
                 TopicEvent::Message { value, number, .. } => {
                     assert_eq!((value, number), (expected.to_string(), expected + 1));
@@ -179,7 +179,7 @@ async fn many_messages_stream_through_in_order() {
     };
     let (published, ()) = tokio::join!(publishing, reading);
     let published = published.unwrap();
-    assert_eq!((published.published, published.neighbours), (COUNT, 1));
+    assert_eq!((published.published, published.neighbours), (count, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -176,7 +176,13 @@ async fn a_watch_reports_a_snapshot_although_no_change_follows() -> Result<(), B
     // This fills blocks, and changes nothing.
     let refused = swap("a", Expected::Nothing, Some(&format!("\"{}\"", "v".repeat(16_000))));
     while validator.status().await?.begins_after < height {
-        assert!(validator.submit(&refused).await?.reply.is_err());
+        let mut sent = Vec::new();
+        for _ in 0..16 {
+            sent.push(validator.send(&refused).await?);
+        }
+        for command in sent {
+            assert!(command.wait().await?.reply.is_err());
+        }
     }
     other.unblock(node.id()).await?;
     other.dial_all(seeds).await?;

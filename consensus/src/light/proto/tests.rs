@@ -67,6 +67,8 @@ fn near() -> impl Strategy<Value = Hash> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(aether_checks::size(48, 256)))]
+
     #[test]
     fn root_and_pages_depend_on_the_entries_alone(
         batches in vec(vec((near(), any::<Option<u8>>()), 1..12), 1..12)

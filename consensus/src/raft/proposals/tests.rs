@@ -135,14 +135,14 @@ fn simulate(seed: u64, faults: f64) -> (Vec<u8>, usize) {
 
 #[test]
 fn nothing_is_sent_twice_however_slow_the_link() {
-    for seed in 0..30 {
+    for seed in 0..aether_checks::size(5, 30) {
         assert_eq!(simulate(seed, 0.0), ((0..100).collect(), 100), "seed {seed}");
     }
 }
 
 #[test]
 fn commands_are_applied_once_and_in_order_despite_losses_new_leaders_and_clock_jumps() {
-    for seed in 0..90 {
+    for seed in 0..aether_checks::size(20, 90) {
         assert_eq!(simulate(seed, 0.1).0, Vec::from_iter(0..100), "seed {seed}");
     }
 }

@@ -7,7 +7,7 @@ use super::authors::World;
 #[test]
 fn whoever_gets_the_same_changes_in_whatever_order_has_the_same_document() {
     let mut changes = 0;
-    for seed in 0..40 {
+    for seed in 0..aether_checks::size(8, 40) {
         let mut world = World::new(seed);
         (0..60).for_each(|_| world.step());
         world.settle();
@@ -25,5 +25,5 @@ fn whoever_gets_the_same_changes_in_whatever_order_has_the_same_document() {
         }
         changes += log.len();
     }
-    assert!(changes > 300, "only {changes}");
+    assert!(changes > aether_checks::size(60, 300), "only {changes}");
 }

@@ -344,7 +344,7 @@ fn feed(
 #[test]
 fn what_is_applied_depends_on_what_counts_and_on_nothing_else() {
     let mut rebuilt = 0;
-    for seed in 0..40 {
+    for seed in 0..aether_checks::size(10, 40) {
         let mut world = World::new(2 * seed);
         world.authors.iter_mut().for_each(|author| assert_eq!(author.body.pending(), 0));
         for _ in 0..30 {
@@ -369,7 +369,7 @@ fn what_is_applied_depends_on_what_counts_and_on_nothing_else() {
             rebuilt += usize::from(!gone.is_empty());
         }
     }
-    assert!(rebuilt > 20, "only {rebuilt}");
+    assert!(rebuilt > aether_checks::size(5, 20), "only {rebuilt}");
 }
 
 #[test]

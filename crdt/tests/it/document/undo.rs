@@ -63,7 +63,7 @@ impl Undoer {
 
 #[test]
 fn without_others_undoing_all_restores_every_state_and_redoing_returns_to_it() {
-    for seed in 0..80 {
+    for seed in 0..aether_checks::size(16, 80) {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let unit = if rng.random() { TextUnit::CodePoint } else { TextUnit::Utf16 };
         let mut one = Undoer::new(1, unit);

@@ -36,7 +36,7 @@ fn void(rng: &mut ChaCha12Rng, changes: &[Change]) -> BTreeSet<ChangeHash> {
 #[test]
 fn every_honest_change_passes_on_every_replica_in_every_order() {
     let mut changes = 0;
-    for seed in 0..120 {
+    for seed in 0..aether_checks::size(15, 120) {
         let mut world = World::new(seed);
         (0..40).for_each(|_| drop(world.step()));
         let all = world.merged();
@@ -53,7 +53,7 @@ fn every_honest_change_passes_on_every_replica_in_every_order() {
             assert_eq!(void(&mut rng, &all.get_changes(&[])), BTreeSet::new(), "seed {seed}");
         }
     }
-    assert!(changes > 4_000, "only {changes}");
+    assert!(changes > aether_checks::size(500, 4_000), "only {changes}");
 }
 
 /// Rewrites a change as the first change of a new author, with the given dependencies.
@@ -69,7 +69,7 @@ fn stranger(by: u8, like: &Change, deps: Vec<[u8; 32]>) -> Option<Change> {
 #[test]
 fn fifty_orders_make_the_same_changes_void() {
     let (mut voids, mut others) = (0, 0);
-    for seed in 0..12 {
+    for seed in 0..aether_checks::size(3, 12) {
         let mut world = World::new(seed);
         (0..24).for_each(|_| drop(world.step()));
         let honest = world.merged().get_changes(&[]);
@@ -90,5 +90,5 @@ fn fifty_orders_make_the_same_changes_void() {
         voids += first.len();
         others += changes.len() - honest.len() - first.len();
     }
-    assert!(voids > 40 && others > 0, "{voids} void, {others} not");
+    assert!(voids > aether_checks::size(10, 40) && others > 0, "{voids} void, {others} not");
 }

@@ -6,8 +6,8 @@ use aether_crdt::proto::id::Position;
 
 use super::{checks::entries, *};
 
-/// Number of branches for every sixteenth seed, starting with the first. Other seeds halve this
-/// number up to seven times, since signing and verifying dominate the run time.
+/// Number of branches at full size for every sixteenth seed, starting with the first. Other seeds
+/// halve this number up to seven times, since signing and verifying dominate the run time.
 const BRANCHES: usize = 10_000;
 
 fn rows(world: &World<SpaceSim>, node: NodeId) -> usize {
@@ -20,17 +20,17 @@ fn taken(world: &World<SpaceSim>, node: NodeId) -> Position {
 }
 
 #[test]
-fn ten_thousand_branches_change_few_branches_and_hold_up_nobody() {
+fn thousands_of_branches_change_few_branches_and_hold_up_nobody() {
     let liar = NodeId(2);
     let runner = Runner::new(
         env!("CARGO_PKG_NAME"),
-        "feeds::flood::ten_thousand_branches_change_few_branches_and_hold_up_nobody",
+        "feeds::flood::thousands_of_branches_change_few_branches_and_hold_up_nobody",
     );
     runner.seeds(1).sometimes(&["fork seen"]).run(|run| {
         let mut scenario = Scenario::calm(3);
         scenario.connections = Some(Duration::from_secs(1));
         let mut sim = SpaceSim::new(3, Some(liar));
-        sim.branches = BRANCHES >> (run.seed % 16).min(7);
+        sim.branches = aether_checks::size(BRANCHES / 10, BRANCHES) >> (run.seed % 16).min(7);
         let mut world = world(run, scenario, &sim);
         let minutes = 2;
         world.run_until(Time::from_millis(5_000));

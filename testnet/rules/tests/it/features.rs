@@ -1,6 +1,6 @@
 //! Checks that the tour and all tests share what is compiled. `testnet/features` says how.
 
-use std::{collections::BTreeSet, process::Command};
+use std::{collections::BTreeSet, process::Command, thread};
 
 use crate::house::{root, workspace};
 
@@ -47,11 +47,19 @@ fn the_tests_compile_nothing_again_that_the_tour_has_built() {
 )]
 fn the_tests_of_each_crate_compile_no_dependency_again() {
     let all = builds(&["--workspace"]);
-    for package in workspace().packages.iter().filter(|package| !APART.contains(&&**package.name)) {
-        let name = package.name.as_str();
+    let check = |name: &str| {
         let own = builds(&["--package", name]);
         let is_dependency = |build: &&String| build.split(' ').next() != Some(name);
         let again: Vec<_> = own.difference(&all).filter(is_dependency).collect();
         assert!(again.is_empty(), "{name} compiles {again:#?}\n{ADVICE}");
-    }
+    };
+    let packages = workspace().packages;
+    let names = packages.iter().map(|package| package.name.as_str());
+    let names: Vec<_> = names.filter(|name| !APART.contains(name)).collect();
+    // Cargo needs over a second of one core for each package.
+    thread::scope(|scope| {
+        for share in names.chunks(names.len().div_ceil(4)) {
+            scope.spawn(|| share.iter().copied().for_each(check));
+        }
+    });
 }

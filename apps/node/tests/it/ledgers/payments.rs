@@ -143,8 +143,10 @@ async fn each_payment_is_made_once_or_reported_as_failed() {
         Ok(text) => text.parse().expect("a number"),
         Err(_) => usual,
     };
-    let (payments, rng) =
-        (number("AETHER_PAYMENTS", 100), SeededRng(number("AETHER_PAYMENTS_SEED", 1)));
+    let (payments, rng) = (
+        number("AETHER_PAYMENTS", aether_checks::size(40, 100)),
+        SeededRng(number("AETHER_PAYMENTS_SEED", 1)),
+    );
     let payments = usize::try_from(payments).unwrap();
     let votes = Node::start("payments", &[]).await;
     let seed = votes.client.status().await.unwrap().addresses[0].to_string();

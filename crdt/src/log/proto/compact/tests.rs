@@ -186,7 +186,7 @@ fn payloads(store: &EntryStore<Memory>) -> usize {
 
 fn seeds() -> impl Iterator<Item = u64> {
     let one = std::env::var("AETHER_SEED").ok().and_then(|seed| seed.parse().ok());
-    let (first, count) = one.map_or((0, 100), |seed| (seed, 1));
+    let (first, count) = one.map_or((0, aether_checks::size(20, 100)), |seed| (seed, 1));
     first..first + count
 }
 
@@ -250,8 +250,8 @@ fn what_is_found_can_be_discarded_anywhere_and_nothing_changes() {
         let left: Vec<usize> = world.stores.iter().map(payloads).collect();
         assert!(left.iter().all(|count| *count == left[0]), "all keep the same: {left:?}");
     }
-    assert!(entries > 1000 || seeds().count() == 1, "{entries} were dead");
-    assert!(lagging > 10 || seeds().count() == 1, "{lagging} had to wait");
+    assert!(entries > 10 * seeds().count() as u64 || seeds().count() == 1, "{entries} were dead");
+    assert!(lagging > seeds().count() / 10 || seeds().count() == 1, "{lagging} had to wait");
 }
 
 #[test]

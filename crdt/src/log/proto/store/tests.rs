@@ -218,7 +218,7 @@ fn rows_are_read_back_at_every_step_and_keep_what_the_definition_says() {
 
 #[test]
 fn collections_are_stale_from_an_eviction_to_the_next_rebuilding() {
-    for_seeds(60, |rng| {
+    for_seeds(aether_checks::size(15, 60), |rng| {
         let mut all = tree(rng, 1, 24);
         all.shuffle(rng);
         let Ok(mut store) = EntryStore::open(Memory::new());

@@ -93,7 +93,7 @@ fn an_only_member_founds_only_what_no_guest_may_have() {
 #[test]
 fn exactly_one_is_opened_in_any_order_with_kills_and_a_lost_disk() {
     let mut founded_again = 0;
-    for seed in 0..20_000 {
+    for seed in 0..aether_checks::size(2_000, 20_000) {
         let members = [2, 3, 5][seed % 3];
         let nodes = (0..=members).map(|_| Node::default()).collect();
         let opened = BTreeSet::new();
@@ -129,5 +129,8 @@ fn exactly_one_is_opened_in_any_order_with_kills_and_a_lost_disk() {
         assert!(world.nodes.iter().all(is_open), "seed {seed}: not all nodes have opened it");
         founded_again += usize::from(world.founded > 1);
     }
-    assert!(founded_again > 100, "the founding was hardly ever interrupted");
+    assert!(
+        founded_again > aether_checks::size(10, 100),
+        "the founding was hardly ever interrupted"
+    );
 }

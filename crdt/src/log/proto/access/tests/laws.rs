@@ -52,7 +52,7 @@ impl Coverage {
 #[test]
 fn after_every_entry_the_judge_is_the_specification_in_whatever_order_they_come() {
     let mut happened = Coverage::default();
-    for_seeds(250, |rng| {
+    for_seeds(aether_checks::size(40, 250), |rng| {
         let world = World::new(rng, 30);
         let mut ends = Vec::new();
         for _ in 0..2 {
@@ -158,7 +158,7 @@ fn apply_input(
 
 #[test]
 fn the_judge_is_a_function_of_its_inputs_and_reports_whom_it_affects() {
-    for_seeds(150, |rng| {
+    for_seeds(aether_checks::size(12, 150), |rng| {
         let world = World::new(rng, 40);
         let (mut access, mut inputs) = (world.scene.access(), Inputs::default());
         let mut answers = Answers::of(&access, &world);
@@ -189,7 +189,7 @@ fn the_judge_is_a_function_of_its_inputs_and_reports_whom_it_affects() {
 
 #[test]
 fn what_a_release_leaves_of_held_chains_is_what_their_pins_reach() {
-    for_seeds(100, |rng| {
+    for_seeds(aether_checks::size(30, 100), |rng| {
         let world = World::new(rng, 40);
         let mut held = HeldChains::default();
         let first = world.signed[0].feed();

@@ -105,7 +105,7 @@ fn values() -> impl Strategy<Value = Vec<Option<u64>>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(4_000))]
+    #![proptest_config(ProptestConfig::with_cases(aether_checks::size(1_000, 4_000)))]
 
     #[test]
     fn an_unsigned_integer_is_read_back(value in any::<u64>(), shift in 0_u32..64) {

@@ -39,7 +39,7 @@ fn counted(store: &EntryStore<Memory>, counting: &mut BranchFilter) -> Vec<Tip> 
 #[test]
 fn one_branch_of_a_forked_feed_counts_and_the_same_on_every_replica() {
     let mut forked = 0;
-    for seed in 0..300 {
+    for seed in 0..aether_checks::size(60, 300) {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let mut entries = branches(&mut rng);
         let mut first: Option<Vec<Tip>> = None;
@@ -77,7 +77,7 @@ fn one_branch_of_a_forked_feed_counts_and_the_same_on_every_replica() {
             assert_eq!(first.get_or_insert_with(|| now.clone()), &now, "seed {seed}");
         }
     }
-    assert!(forked > 100, "only {forked}");
+    assert!(forked > aether_checks::size(20, 100), "only {forked}");
 }
 
 #[test]

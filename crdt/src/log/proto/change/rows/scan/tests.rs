@@ -56,7 +56,7 @@ fn column() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(4_000))]
+    #![proptest_config(ProptestConfig::with_cases(aether_checks::size(1_000, 4_000)))]
 
     #[test]
     fn a_scan_takes_no_more_steps_than_there_are_bytes(
