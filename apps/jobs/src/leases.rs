@@ -9,8 +9,7 @@ use aether_queue::{
     Broker,
     tasks::{Task, TaskSpec, Tasks},
 };
-use aether_task::JoinSet;
-use tokio::time::sleep;
+use tokio::{task::JoinSet, time::sleep};
 
 use crate::{error::Error, ids::NodeId};
 

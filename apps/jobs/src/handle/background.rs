@@ -4,8 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use aether_mesh::Clock;
 use aether_queue::{Broker, BrokerSlot};
-use aether_task::JoinSet;
-use tokio::{sync::watch, time::sleep};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use super::Inner;
 use crate::{

@@ -8,8 +8,7 @@ use aether_queue::{
     Broker, BrokerSlot,
     streams::{Reader, Start},
 };
-use aether_task::JoinSet;
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, task::JoinSet};
 
 use super::{
     catalog::{self, found},
