@@ -60,7 +60,7 @@ case $CARGO_CRATE_NAME in '' | build_script_*) exec "$@" ;; esac
 RUSTC_BOOTSTRAP=1 exec "$@" -Zno-codegen --cap-lints allow
 WRAPPER
     CARGO_INCREMENTAL=0 RUSTC_WORKSPACE_WRAPPER=$baseline.rustc \
-        describe "$scratch/release" "$scratch/baseline"
+        sharing_build describe "$scratch/release" "$scratch/baseline"
     mv "$scratch/baseline" "$baseline"
 }
 

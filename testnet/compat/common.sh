@@ -86,6 +86,14 @@ unpack() {
     git -C "$root" archive "$commit" | tar -x -C "$2"
 }
 
+# sharing_build COMMAND...: runs a command that compiles a release beside this tree's libraries, and
+# then deletes the release's, which other checks would take for this tree's.
+sharing_build() {
+    touch "$scratch/before"
+    "$@"
+    find "$(target_folder)/debug/deps" -name 'libaether_*' -newer "$scratch/before" -delete
+}
+
 # build_release COMMIT FOLDER: builds FOLDER/aether, with the dependencies that this tree shares.
 build_release() {
     unpack "$1" "$scratch/release"
@@ -104,7 +112,7 @@ need_old() {
     if [[ -z ${AETHER_OLD-} ]]; then
         kept=$(target_folder)/compat/$(commit_of "$1")
         AETHER_OLD=$kept/aether
-        [[ -f $AETHER_OLD ]] || build_release "$1" "$kept"
+        [[ -f $AETHER_OLD ]] || sharing_build build_release "$1" "$kept"
     fi
     [[ -f $AETHER_OLD && -x $AETHER_OLD ]] || fail "$AETHER_OLD isn't a program"
 }

@@ -42,8 +42,9 @@ def unpack(data: bytes) -> Files:
 
 def collect_and_stop(node: Node) -> dict[str, Files]:
     places = {
-        "export": {"export": node.export()},
+        # A compaction may still be discarding entries. In this order the backup has all exported.
         "backup": {"backup": node.save("backup", "create")},
+        "export": {"export": node.export()},
         "bundle": unpack(node.save("debug", "bundle")),
         "audit": {"audit": node.run("--output", "json", "debug", "audit")},
     }

@@ -65,6 +65,7 @@ def traces(tmp_path_factory: pytest.TempPathFactory) -> Traces:
         # Refused requests are logged too.
         assert laptop.attempt("person", "remove", "x", "--words-file", "-", stdin=typed).returncode
         laptop.run("space", "compact", SPACE, "--as-owner", "--words-file", "-", stdin=typed)
+        converge(*nodes)
         return Traces(words, {node.name: collect_and_stop(node) for node in nodes})
 
 
