@@ -42,17 +42,21 @@ impl Coverage {
         self.third_round += usize::from(replica.rounds >= 3);
     }
 
-    fn all_happened(&self) {
+    fn has_all(&self) -> bool {
         let all = [self.kept_more_than_counts, self.dropped, self.pinned, self.pending];
         let more = [self.admitted_again, self.banned, self.third_round];
-        assert!(all.iter().chain(&more).all(|count| *count > 0), "{self:?}");
+        all.iter().chain(&more).all(|count| *count > 0)
     }
 }
 
 #[test]
 fn after_every_entry_the_judge_is_the_specification_in_whatever_order_they_come() {
     let mut happened = Coverage::default();
-    for_seeds(aether_checks::size(40, 250), |rng| {
+    let stops_early = aether_checks::size(true, false);
+    for_seeds(250, |rng| {
+        if stops_early && happened.has_all() {
+            return;
+        }
         let world = World::new(rng, 30);
         let mut ends = Vec::new();
         for _ in 0..2 {
@@ -80,7 +84,7 @@ fn after_every_entry_the_judge_is_the_specification_in_whatever_order_they_come(
             }
         }
     });
-    happened.all_happened();
+    assert!(happened.has_all(), "{happened:?}");
 }
 
 /// The inputs given to an access state.
