@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use aether_task::Spawn as _;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response, Uri, Version, header};
@@ -144,7 +145,7 @@ impl Drop for DrainGuard {
         };
         // Without a runtime, the connection is gone too.
         if let Ok(runtime) = Handle::try_current() {
-            runtime.spawn(tokio::time::timeout(LINGER, read));
+            runtime.spawn_task(tokio::time::timeout(LINGER, read));
         }
     }
 }

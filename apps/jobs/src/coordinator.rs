@@ -11,9 +11,9 @@ use std::{
 
 use aether_mesh::{Client, Clock, Node};
 use aether_queue::{Broker, tasks::Task};
+use aether_task::JoinSet;
 use tokio::{
     sync::{mpsc, watch},
-    task::JoinSet,
     time::{MissedTickBehavior, interval},
 };
 

@@ -13,9 +13,9 @@ use std::{
 
 use aether_mesh::{Client, Hedge, Node, ServiceHandle, blobs::BlobStatus};
 use aether_queue::BrokerSlot;
+use aether_task::JoinSet;
 use tokio::{
     sync::{Mutex, watch},
-    task::JoinSet,
     time::sleep,
 };
 

@@ -9,7 +9,8 @@ use aether_queue::{
     Broker,
     tasks::{Task, TaskSpec, Tasks},
 };
-use tokio::{task::JoinSet, time::sleep};
+use aether_task::JoinSet;
+use tokio::time::sleep;
 
 use crate::{error::Error, ids::NodeId};
 

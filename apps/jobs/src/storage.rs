@@ -64,7 +64,7 @@ pub(crate) struct Hold {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
-    Ok(tokio::task::spawn_blocking(work).await?)
+    Ok(aether_task::spawn_blocking(work).await?)
 }
 
 impl Storage {

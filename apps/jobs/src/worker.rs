@@ -13,9 +13,9 @@ use std::{
 };
 
 use aether_mesh::{Clock, Node, Service};
+use aether_task::JoinSet;
 use tokio::{
     sync::{Semaphore, watch},
-    task::JoinSet,
     time::timeout,
 };
 
@@ -167,7 +167,11 @@ impl Assigned {
                 let outcome = context.run(id, order).await;
                 outcomes.send_modify(|all| drop(all.insert(id, outcome)));
             };
-            self.attempts.entry(id).or_insert_with(|| JoinSet::from_iter([run]));
+            self.attempts.entry(id).or_insert_with(|| {
+                let mut task = JoinSet::new();
+                task.spawn(run);
+                task
+            });
         }
         Ok(())
     }

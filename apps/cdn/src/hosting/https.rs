@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_listener::tls::{self, Certificates, Identity, Source};
+use aether_task::JoinSet;
 use http::{Request, Response, StatusCode, header, uri::Authority};
 use rustls::{
     ServerConfig,
@@ -11,7 +12,6 @@ use rustls::{
 };
 use tokio::{
     sync::{mpsc, watch},
-    task::JoinSet,
     time::sleep,
 };
 

@@ -11,6 +11,7 @@ use std::{
 };
 
 use aether_listener::{Accepted, Listener, budget::Files};
+use aether_task::JoinSet;
 use futures::StreamExt as _;
 use http::{Response, header};
 use http_body::Body as _;
@@ -24,7 +25,6 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
-    task::JoinSet,
     time::sleep,
 };
 

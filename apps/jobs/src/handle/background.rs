@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use aether_mesh::Clock;
 use aether_queue::{Broker, BrokerSlot};
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use aether_task::JoinSet;
+use tokio::{sync::watch, time::sleep};
 
 use super::Inner;
 use crate::{

@@ -8,7 +8,8 @@ use aether_queue::{
     Broker, BrokerSlot,
     streams::{Reader, Start},
 };
-use tokio::{sync::Mutex, task::JoinSet};
+use aether_task::JoinSet;
+use tokio::sync::Mutex;
 
 use super::{
     catalog::{self, found},

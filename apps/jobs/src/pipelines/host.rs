@@ -6,7 +6,7 @@ use aether_queue::{
     Broker,
     tasks::{Retry, Task, TaskState},
 };
-use tokio::task::JoinSet;
+use aether_task::JoinSet;
 
 use super::{
     catalog::{self, PartId},

@@ -119,7 +119,7 @@ async fn verified_settings(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    let outcome = tokio::task::spawn_blocking(work).await;
+    let outcome = aether_task::spawn_blocking(work).await;
     outcome.map_err(|error| Error::Invalid(error.to_string()))?
 }
 

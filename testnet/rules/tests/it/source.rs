@@ -164,18 +164,10 @@ fn is_one_group(expression: &str) -> bool {
 /// Finds product code that spawns by Tokio itself, which compiles another copy of its tasks.
 fn direct_spawns(path: &Path, text: &str) -> Vec<String> {
     const EXEMPT: [&str; 5] = ["/tests", "examples/", "testnet/", "mesh/task/", "apps/listener/"];
-    // These have yet to move to `aether_task`. The list only shrinks.
-    const PENDING: [&str; 5] = [
-        "apps/cdn/src/hosting/https.rs",
-        "apps/cdn/src/server/connection.rs",
-        "apps/cdn/src/uploads.rs",
-        "apps/jobs/",
-        "apps/node/web/",
-    ];
     const CALLS: [&str; 3] = ["runtime", "runtime()", "runtime().clone()"];
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace");
     let path = path.strip_prefix(root).unwrap_or(path).to_string_lossy().replace('\\', "/");
-    if EXEMPT.iter().chain(&PENDING).any(|part| path.contains(part)) {
+    if EXEMPT.iter().any(|part| path.contains(part)) {
         return Vec::new();
     }
     let lines = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);

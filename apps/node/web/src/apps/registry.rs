@@ -253,7 +253,7 @@ impl Registry {
         let result = change(&mut apps)?;
         let current = self.apps.clone();
         // The thread goes on if the client leaves, so the file and the memory stay equal.
-        let saved = tokio::task::spawn_blocking(move || {
+        let saved = aether_task::spawn_blocking(move || {
             let bytes = serde_json::to_vec_pretty(&apps).expect("all keys are text");
             files::replace(&path, &bytes, Readers::Owner).map_err(|error| {
                 let detail = format!("failed to write {}: {error}", path.display());

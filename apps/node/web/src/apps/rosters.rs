@@ -8,7 +8,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_crdt::{Map, Mode, Role, Space};
 use aether_mesh::PeerId;
-use tokio::{task::spawn_blocking, time::timeout};
+use aether_task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::{
     AppHost,

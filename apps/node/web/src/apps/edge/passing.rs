@@ -120,7 +120,7 @@ impl Edge {
             http1::handshake(TokioIo::new(stream)).await.map_err(|_| away())?;
         let held = Arc::clone(&permit);
         #[expect(clippy::disallowed_methods, reason = "dropping the response ends the task")]
-        tokio::spawn(async move { (connection.with_upgrades().await, held) });
+        aether_task::spawn(async move { (connection.with_upgrades().await, held) });
         let tunnel = Tunnel::of(&mut request);
         let answer = timeout(ANSWER_TIMEOUT, sender.send_request(request)).await;
         let mut response = answer.ok().and_then(Result::ok).ok_or_else(away)?.map(Body::new);

@@ -95,7 +95,7 @@ impl Compressor {
         if let Some(packed) = self.recent().get(&id) {
             return Ok((id, packed.clone()));
         }
-        let packing = tokio::task::spawn_blocking(move || {
+        let packing = aether_task::spawn_blocking(move || {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
             encoder.write_all(&plain).and_then(|()| encoder.finish())
         });

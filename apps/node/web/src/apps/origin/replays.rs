@@ -76,7 +76,7 @@ pub(super) async fn absent(
         keys.retain(|key| matches!(map.get(key), Ok(None)));
         keys
     };
-    tokio::task::spawn_blocking(read).await.map_err(Problem::busy)
+    aether_task::spawn_blocking(read).await.map_err(Problem::busy)
 }
 
 /// Records that the writes which keys have just had count as of these times.
@@ -124,7 +124,7 @@ async fn refusals(
         }
         Ok(refused)
     };
-    tokio::task::spawn_blocking(read).await.map_err(|_| LookupError::Left)?
+    aether_task::spawn_blocking(read).await.map_err(|_| LookupError::Left)?
 }
 
 /// Replays writes by the request that `write` makes for the keys that are due. Answers with the

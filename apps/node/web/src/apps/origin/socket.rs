@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, pin::pin, time::Duration};
 use aether_crdt::Space;
 use aether_node_api::{client::sse::EventReader, problem::Problem};
 use aether_node_frame::server::listeners::Upgrades;
+use aether_task::JoinSet;
 use axum::{
     body::{Body, to_bytes},
     extract::{
@@ -25,7 +26,7 @@ use serde::Deserialize;
 use serde_json::{json, value::RawValue};
 use tokio::{
     sync::mpsc,
-    task::{AbortHandle, JoinSet},
+    task::AbortHandle,
     time::{MissedTickBehavior, interval, timeout},
 };
 
