@@ -140,7 +140,7 @@ impl Server {
         auth::describe_scheme(&mut openapi);
         // The layer that is added last sees requests first.
         let router = router
-            .layer(Extension(openapi::finish(openapi, &self.routes)))
+            .layer(Extension(openapi::Document::new(openapi, self.routes)))
             .layer(middleware::from_fn(conditions::evaluate))
             .layer(middleware::from_fn(media::normalize))
             .layer(middleware::from_fn(memory::reserve_response))

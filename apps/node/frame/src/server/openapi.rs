@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use axum::Extension;
@@ -25,9 +25,15 @@ const ABOUT: &str = "The HTTP API of a running node.\n\nErrors are problem docum
     may be compressed with gzip. Streams whose events have ids resume after the id sent as \
     `Last-Event-ID`. A 503 response includes `Retry-After`.";
 
-/// The serialized document.
+/// The serialized document. It is made at the first request, which most nodes never get.
 #[derive(Clone, Debug)]
-pub struct Document(Arc<str>);
+pub struct Document(Arc<LazyLock<String, Box<dyn FnOnce() -> String + Send>>>);
+
+impl Document {
+    pub(super) fn new(openapi: OpenApi, routes: Vec<Route>) -> Self {
+        Self(Arc::new(LazyLock::new(Box::new(move || finish(openapi, &routes)))))
+    }
+}
 
 /// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200, body = serde_json::Value)))]
@@ -35,7 +41,7 @@ pub struct Document(Arc<str>);
 pub async fn document(
     Extension(Document(json)): Extension<Document>,
 ) -> ([(&'static str, &'static str); 1], String) {
-    ([("content-type", "application/json")], json.to_string())
+    ([("content-type", "application/json")], String::clone(&json))
 }
 
 /// Returns the operations of a path, with their methods.
@@ -49,7 +55,7 @@ pub(super) fn operations(
 }
 
 /// Completes and serializes the document generated from the handlers.
-pub(super) fn finish(mut openapi: OpenApi, routes: &[Route]) -> Document {
+fn finish(mut openapi: OpenApi, routes: &[Route]) -> String {
     openapi.info.title = "Aether node".to_owned();
     openapi.info.version = env!("CARGO_PKG_VERSION").to_owned();
     openapi.info.description = Some(ABOUT.to_owned());
@@ -68,7 +74,7 @@ pub(super) fn finish(mut openapi: OpenApi, routes: &[Route]) -> Document {
     for route in routes {
         complete(route, object(&mut document["paths"][&route.path][route.method]));
     }
-    Document(document.to_string().into())
+    document.to_string()
 }
 
 fn object(value: &mut Value) -> &mut Object {
