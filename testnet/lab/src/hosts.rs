@@ -70,8 +70,8 @@ pub struct World {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     name: String,
-    /// The pid of the shell that holds the namespaces.
-    shell_pid: u32,
+    /// The arguments with which `nsenter` joins the world.
+    entrance: Vec<String>,
     /// The routers between the host and the Internet, nearest first.
     routers: Vec<String>,
     /// The script that restores addresses and routes, which are lost when the device goes down.
@@ -110,7 +110,7 @@ impl World {
         self.shell.run(&format!(
             "ip netns add {name}\nip -n {name} link set lo up\n{plugged}{settings}"
         ))?;
-        Ok(Host { name, shell_pid: self.shell.pid, routers: routers.to_vec(), settings })
+        Ok(Host { name, entrance: self.shell.entrance(), routers: routers.to_vec(), settings })
     }
 
     /// Adds a public IPv4 host, and returns it with its address.
@@ -375,7 +375,7 @@ impl Host {
     /// Returns a command that runs `program` on this host.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
-        command.args(["--all", "--target", &self.shell_pid.to_string()]);
+        command.args(&self.entrance);
         command.args(["ip", "netns", "exec", &self.name]).arg(program);
         command
     }

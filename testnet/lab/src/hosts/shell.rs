@@ -17,16 +17,18 @@ pub(super) struct NamespaceShell {
     script: ChildStdin,
     stdout: BufReader<ChildStdout>,
     /// The shell's pid, as seen from outside its namespace.
-    pub(super) pid: u32,
+    pid: u32,
+    has_user_namespace: bool,
 }
 
 impl NamespaceShell {
     pub(super) fn new() -> io::Result<Self> {
         // Try without a user namespace first: inside one, root can't read other users' files.
-        Self::spawn(&[]).or_else(|_| Self::spawn(&["--user", "--map-root-user"]))
+        Self::spawn(false).or_else(|_| Self::spawn(true))
     }
 
-    fn spawn(rights: &[&str]) -> io::Result<Self> {
+    fn spawn(has_user_namespace: bool) -> io::Result<Self> {
+        let rights: &[&str] = if has_user_namespace { &["--user", "--map-root-user"] } else { &[] };
         let mut unshare = Command::new("unshare")
             .args(rights)
             .args(["--net", "--mount", "--pid", "--fork"])
@@ -38,7 +40,8 @@ impl NamespaceShell {
         let (Some(script), Some(stdout)) = (unshare.stdin.take(), unshare.stdout.take()) else {
             return Err(io::Error::other("a piped process has no pipes"));
         };
-        let mut shell = Self { unshare, script, stdout: BufReader::new(stdout), pid: 0 };
+        let stdout = BufReader::new(stdout);
+        let mut shell = Self { unshare, script, stdout, pid: 0, has_user_namespace };
         // An isolated Internet has no name server.
         shell
             .run("if [ -e /etc/resolv.conf ]; then mount --bind /dev/null /etc/resolv.conf; fi")?;
@@ -52,6 +55,17 @@ impl NamespaceShell {
         let children = fs::read_to_string(format!("/proc/{outer}/task/{outer}/children"))?;
         shell.pid = children.trim().parse().map_err(io::Error::other)?;
         Ok(shell)
+    }
+
+    /// Returns the arguments with which `nsenter` joins the shell. They name its own namespaces,
+    /// since only root may enter those that it shares with the machine.
+    pub(super) fn entrance(&self) -> Vec<String> {
+        let mut arguments = vec![format!("--target={}", self.pid)];
+        arguments.extend(["--net", "--mount", "--pid"].map(str::to_owned));
+        if self.has_user_namespace {
+            arguments.extend(["--user", "--preserve-credentials"].map(str::to_owned));
+        }
+        arguments
     }
 
     /// Runs a script in the shell.
