@@ -60,7 +60,7 @@ part_model() {
 }
 
 part_values() {
-    check json AETHER_SEEDS="$(size 100000 3000)" tests --workspace --lib -- \
+    check json AETHER_SEEDS="$(size 100000 3000)" tests --workspace --tests -- \
         by_every_door read_each_other any_text whatever_is_exported
     check payments AETHER_PAYMENTS="$(size 5000 200)" AETHER_PAYMENTS_SEED="$seed" \
         tests --workspace --test it -- each_payment
@@ -115,7 +115,7 @@ part_queue() {
 part_jobs() {
     full judges optimized apps/jobs/tests/judges/run.sh all
     full seeds AETHER_SEEDS=5000 AETHER_JOBS=1000 soak -p aether-jobs --
-    brief seeds AETHER_SEEDS=300 tests --workspace --lib -- two_of_seven
+    brief seeds AETHER_SEEDS=300 tests -p aether-jobs --lib -- two_of_seven
     brief liars AETHER_JOBS=12 tests --workspace --test it -- two_of_seven
     full peers testnet/peers/build.sh peer-duckdb peer-pyspark peer-bytewax
     check batches bench jobs --runs 1 --floors

@@ -143,11 +143,9 @@ async fn each_payment_is_made_once_or_reported_as_failed() {
         Ok(text) => text.parse().expect("a number"),
         Err(_) => usual,
     };
-    let (payments, rng) = (
-        number("AETHER_PAYMENTS", aether_checks::size(40, 100)),
-        SeededRng(number("AETHER_PAYMENTS_SEED", 1)),
-    );
+    let payments = number("AETHER_PAYMENTS", aether_checks::size(40, 100));
     let payments = usize::try_from(payments).unwrap();
+    let rng = SeededRng(number("AETHER_PAYMENTS_SEED", 1));
     let votes = Node::start("payments", &[]).await;
     let seed = votes.client.status().await.unwrap().addresses[0].to_string();
     let follows = Node::start("payments", &["--seed", &seed]).await;
