@@ -171,7 +171,15 @@ async fn a_watch_reports_a_snapshot_although_no_change_follows() -> Result<(), B
     let follower = Registry::open(&other, &genesis, Options::default()).await?;
     let mut watch = follower.query(|registry, view| registry.watch(view, "")).await?;
 
+    let patience = Duration::from_secs(60);
     other.block(node.id()).await?;
+    // Until the connection has closed, the follower would still get the block.
+    timeout(patience, async {
+        while follower.status().await.is_ok_and(|status| !status.linked.is_empty()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await?;
     let height = validator.submit(&put("a", "1")).await?.height;
     // This fills blocks, and changes nothing.
     let refused = swap("a", Expected::Nothing, Some(&format!("\"{}\"", "v".repeat(16_000))));
@@ -187,7 +195,6 @@ async fn a_watch_reports_a_snapshot_although_no_change_follows() -> Result<(), B
     other.unblock(node.id()).await?;
     other.dial_all(seeds).await?;
 
-    let patience = Duration::from_secs(60);
     assert_eq!(timeout(patience, watch.next()).await?, Some(Err(Missed { count: 1, version: 1 })));
     validator.submit(&put("a", "2")).await?.reply?;
     let next = timeout(patience, watch.next()).await?;
