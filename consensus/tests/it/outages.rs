@@ -2,7 +2,9 @@
 
 use std::{io::Write as _, sync::mpsc, time::Duration};
 
-use aether_consensus::{Group, Options, SubmitError, Validator, Validators, proto::pace::Pacing};
+use aether_consensus::{
+    Activity, Group, Options, SubmitError, Validator, Validators, proto::pace::Pacing,
+};
 use aether_mesh::blobs::PinScope;
 use tokio::{sync::oneshot, task::JoinSet};
 
@@ -11,7 +13,8 @@ use crate::{
     snapshots::{TextStore, all, fill, open, pass_checkpoints, until},
 };
 
-/// Opens the group on its first `count` validators, with a fixed timeout, and waits until all vote.
+/// Opens the group on its first `count` validators, with a fixed timeout, and waits until each knows
+/// that all vote.
 async fn validators(mesh: &Mesh, count: usize, timeout: Duration) -> Vec<Group<TextStore>> {
     let (genesis, mut groups) = (mesh.genesis(4), Vec::new());
     let pacing = Pacing { least: timeout, most: timeout };
@@ -19,8 +22,10 @@ async fn validators(mesh: &Mesh, count: usize, timeout: Duration) -> Vec<Group<T
         let options = Options { pacing, ..Options::default() };
         groups.push(Group::open(mesh.node(index), &genesis, TextStore, options).await.unwrap());
     }
+    // A member skips a leader whose last report says that it doesn't vote yet. If the others vote
+    // for that leader's block, the view ends only by its timeout.
     for group in &groups {
-        until(group, "links", |status| status.is_voting && status.linked.len() == count - 1).await;
+        until_reports(group, |activities| activities == vec![Activity::Voting; count]).await;
     }
     groups
 }
@@ -120,12 +125,14 @@ async fn what_a_snapshot_has_applied_leaves_the_pool() {
 
     // The follower sends the command to a validator that can't propose alone, and is then blocked
     // until long after the command's block is pruned. A silent follower gets no proposal.
+    // A new link would bring it the open proposal, so the other validator takes none for now.
+    mesh.node(1).block(mesh.node(2).id()).await.unwrap();
     let validator = open_validator(0).await.unwrap();
     let sent = follower.send(&(99, "sent".to_owned())).await.unwrap();
     until(&validator, "sending", |status| status.waiting == 1).await;
-    until_reports(&validator, 2).await;
+    until_reports(&validator, |activities| activities.len() == 2).await;
     let release_follower = block(&follower).await;
-    until_reports(&validator, 1).await;
+    until_reports(&validator, |activities| activities.len() == 1).await;
     let other = open_validator(1).await.unwrap();
     let has_it = || validator.query(|_, view| view.get(&99_u64.to_be_bytes()).is_some());
     soon("the command", async { while !has_it().await.unwrap() {} }).await;
@@ -134,6 +141,8 @@ async fn what_a_snapshot_has_applied_leaves_the_pool() {
     for group in [&validator, &other] {
         until(group, "pruning", |status| status.begins_after >= height).await;
     }
+    mesh.node(1).unblock(mesh.node(2).id()).await.unwrap();
+    mesh.node(1).dial_all(mesh.node(2).addresses().await.unwrap()).await.unwrap();
     drop(release_follower);
 
     // Even an archive node installs a snapshot if no peer has the blocks that it is missing.
@@ -146,10 +155,10 @@ async fn what_a_snapshot_has_applied_leaves_the_pool() {
     catch_up(&follower, &validator).await;
 }
 
-/// Waits until a member has this many reports, including its own.
-async fn until_reports(group: &Group<TextStore>, count: usize) {
+/// Waits for a condition on the activities in a member's reports, including its own.
+async fn until_reports(group: &Group<TextStore>, holds: impl Fn(Vec<Activity>) -> bool) {
     soon("reports", async {
-        while group.reports().await.unwrap().len() != count {
+        while !holds(group.reports().await.unwrap().iter().map(|(_, it)| it.activity).collect()) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     })
