@@ -6,9 +6,8 @@ use aether_crdt::proto::id::Position;
 
 use super::{checks::entries, *};
 
-/// Number of branches at full size for every sixteenth seed, starting with the first. Other seeds
-/// halve this number up to seven times, since signing and verifying dominate the run time.
-const BRANCHES: usize = 10_000;
+/// The number of branches, by seed. Signing and verifying dominate the run time, so most are small.
+const BRANCHES: [usize; 8] = [1_000, 10_000, 80, 80, 80, 80, 150, 300];
 
 fn rows(world: &World<SpaceSim>, node: NodeId) -> usize {
     world.disk(node).iter().count()
@@ -26,11 +25,11 @@ fn thousands_of_branches_change_few_branches_and_hold_up_nobody() {
         env!("CARGO_PKG_NAME"),
         "feeds::flood::thousands_of_branches_change_few_branches_and_hold_up_nobody",
     );
-    runner.seeds(1).sometimes(&["fork seen"]).run(|run| {
+    runner.seeds(aether_checks::size(1, 2)).sometimes(&["fork seen"]).run(|run| {
         let mut scenario = Scenario::calm(3);
         scenario.connections = Some(Duration::from_secs(1));
         let mut sim = SpaceSim::new(3, Some(liar));
-        sim.branches = aether_checks::size(BRANCHES / 10, BRANCHES) >> (run.seed % 16).min(7);
+        sim.branches = BRANCHES[usize::try_from(run.seed % 8).expect("it is small")];
         let mut world = world(run, scenario, &sim);
         let minutes = 2;
         world.run_until(Time::from_millis(5_000));
