@@ -16,6 +16,7 @@ mod document;
 mod documents;
 #[cfg(feature = "net")]
 mod embedding;
+#[cfg(feature = "net")]
 mod expelling;
 mod hostile;
 #[cfg(feature = "net")]
