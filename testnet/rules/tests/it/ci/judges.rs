@@ -28,7 +28,7 @@ fn a_judge_runs_if_its_subject_has_changed() {
         ("CI_BASE=HEAD~", "c"),
         ("CI_BASE=unknown", "a b c"),
         ("git branch level; git branch -qu level;", "b c"),
-        ("git branch behind HEAD~; git branch -qu behind;", "c"),
+        ("git update-ref refs/remotes/origin/main HEAD~;", "c"),
         ("touch a/src/tests.rs;", "c"),
         ("touch a/src/new.rs;", "a c"),
         ("echo >b/src/lib.rs;", "a b c"),
