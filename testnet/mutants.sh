@@ -100,9 +100,9 @@ run() {
     : >"$work/log"
     # The second package gives dependencies the features that they were built with. `timeout` makes
     # a process group.
-    timeout "$1" cargo test --locked --target-dir "$work/target" --package "$crate" \
-        --package aether-features-external --config "profile.dev.package.$crate.incremental=true" \
-        "${@:2}" >"$work/log" 2>&1 </dev/null &
+    timeout --kill-after 10 "$1" cargo test --locked --target-dir "$work/target" \
+        --package "$crate" --package aether-features-external \
+        --config "profile.dev.package.$crate.incremental=true" "${@:2}" >"$work/log" 2>&1 </dev/null &
     running=$!
     while kill -0 "$running" && [[ -z $(first_failure) ]]; do sleep 0.1; done
     [[ -z $(first_failure) ]] || stop_cargo
@@ -131,6 +131,16 @@ run_stage() {
     return $status
 }
 
+# run_nearest MODULE-PATH: tests that are named like the module, such as log::proto::feed, and then
+# like its feature, such as log or document, catch most of its mutants, and soon.
+run_nearest() {
+    local feature
+    # Beside a filter of the stage's own, these would add tests that never ran without a mutant.
+    [[ ${stages[0]} =~ (^|--lib|--test\ [a-z]+)$ ]] || return 0
+    feature=$(cut -d/ -f2 <<<"$1")
+    run_stage 0 "$(cut -d/ -f2-4 --output-delimiter=:: <<<"$1")" && run_stage 0 "${feature%s}"
+}
+
 # Fails unless a stage has tests, and they pass without a mutant.
 check_stage() {
     echo "$crate: testing ${stages[$1]:-all} without a mutant"
@@ -157,18 +167,14 @@ read_mutant() {
 # try NAME: tests one mutant, and prints the outcome.
 try() {
     read_mutant "$1"
-    local path=$folder/$file text feature stage
+    local path=$folder/$file text stage
     [[ -f $path ]] || fail "$1: $path isn't there"
     [[ -n $old ]] || fail "$1: it says no line that it breaks"
     text=$(<"$path")
     [[ $text == *"$old"* ]] || fail "$1: $path has no such line as $old"
     [[ $text != *"$old"*"$old"* ]] || fail "$1: $path has that more than once: $old"
     printf '%s\n' "${text/"$old"/"$new"}" >"$path"
-    # Tests that are named like the file's module, such as log::proto::feed, and then like its
-    # feature, such as log or document, catch most of its mutants, and soon.
-    feature=$(cut -d/ -f2 <<<"${file%.rs}")
-    if run_stage 0 "$(cut -d/ -f2-4 --output-delimiter=:: <<<"${file%.rs}")" &&
-        run_stage 0 "${feature%s}"; then
+    if run_nearest "${file%.rs}"; then
         for stage in "${!stages[@]}"; do
             ((stage == 0)) || later_stages[stage]=$stage
             run_stage "$stage" || break

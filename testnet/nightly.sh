@@ -78,8 +78,8 @@ refuse() {
 
 all_names() { for part in "${parts[@]}"; do "part_$part"; done; }
 
-short='' minutes='' seed='' is_list='' wanted='' running=''
-asked=() chosen=() passed=() skipped=() failed=() summary=()
+short='' minutes='' given_seed='' is_list='' wanted='' running=''
+asked=() chosen=() passed=() skipped=() failed=() repeats=() summary=()
 while (($#)); do
     case $1 in
     -h | --help) exec sed -n '2,/^set /s/^# \?//p' testnet/nightly.sh ;;
@@ -87,7 +87,7 @@ while (($#)); do
     --list) is_list=1 ;;
     --minutes | --seed)
         [[ ${2-} =~ ^[1-9][0-9]{0,8}$ ]] || refuse "$1 takes 1 to 999999999, not '${2-}'"
-        if [[ $1 == --seed ]]; then seed=$2; else minutes=$2; fi
+        if [[ $1 == --seed ]]; then given_seed=$2; else minutes=$2; fi
         shift
         ;;
     --slice)
@@ -105,15 +105,15 @@ done
 [[ ! $short || ! $minutes ]] || refuse "--minutes goes with neither --short nor --slice"
 
 # Rounds have the commands of short runs, with sizes of their own.
+seed=${given_seed:-$(((RANDOM << 14 ^ RANDOM) + 1))}
 if [[ $short ]]; then
-    scale=short seed=${seed:-1} repeat=--short
+    scale=short seed=${given_seed:-1} repeat="testnet/nightly.sh --short"
 elif [[ $minutes ]]; then
-    scale=round short=1 repeat="--minutes $minutes"
+    # Any one check fits 90 minutes.
+    scale=round short=1 repeat="testnet/nightly.sh --minutes 90"
 else
-    scale=full repeat=''
+    scale=full repeat=testnet/nightly.sh
 fi
-seed=${seed:-$(((RANDOM << 14 ^ RANDOM) + 1))}
-repeat="testnet/nightly.sh ${repeat:+$repeat }--seed $seed"
 
 mapfile -t names < <(all_names)
 [[ ! $minutes ]] || keep_checks_of_rounds
@@ -139,7 +139,7 @@ touch "$record" || refuse "failed to write to $record"
 commit=$(git describe --always --dirty --exclude '*' 2>/dev/null || echo unknown)
 trap stop_running EXIT
 trap 'exit 130' INT TERM
-echo "commit $commit; to repeat a check with this run's seeds: $repeat PART/CHECK"
+echo "commit $commit; to repeat a check with this run's seeds: $repeat --seed $seed PART/CHECK"
 if [[ $minutes ]]; then
     run_round
 else
@@ -150,7 +150,8 @@ printf '\n==> %d of %d checks passed in %d min, with seed %d\n' \
     ${#passed[@]} ${#chosen[@]} $((SECONDS / 60)) "$seed"
 printf '%s\n' "${summary[@]}"
 if ((${#failed[@]})); then
-    echo "to repeat what failed: $repeat ${failed[*]}"
+    echo "to repeat what failed:"
+    printf '    %s\n' "${repeats[@]}"
     exit 1
 fi
 ((${#passed[@]})) || { echo "FAILED: no check ran to its end"; exit 1; }

@@ -7,14 +7,14 @@
 # machine, with blanks between them.
 set -euo pipefail
 file=${1:?usage: testnet/checks/review.sh OMISSIONS-FILE}
-allowed=" $(sed 's/#.*//' "$(dirname "$0")/allowed.txt" | tr '\n' ' ') ${ALLOWED_OMISSIONS-} "
-omissions=$(sort --unique "$file")
+allowed=" $(sed 's/#.*//' "$(dirname "$0")/allowed.txt" | xargs) $(xargs <<<"${ALLOWED_OMISSIONS-}") "
+omissions=$(sort --unique <"$file")
 [[ $omissions ]] || exit 0
 
 status=0
 while IFS= read -r line; do
     name=${line%%: *}
-    if [[ $allowed == *" $name "* ]]; then
+    if [[ $name && $allowed == *" $name "* ]]; then
         echo "omitted, as allowed: $line"
     else
         echo "OMITTED: $line; provide what is missing, or set ALLOWED_OMISSIONS=$name"

@@ -56,10 +56,20 @@ enter() {
 # add_to_record NAME OUTCOME SECONDS OMISSIONS-FILE
 add_to_record() {
     local IFS=$'\t' row=(date commit check size outcome seconds seed omissions)
+    local size=$scale
     [[ -s $record ]] || echo "${row[*]}" >"$record"
-    row=("$(date --utc --date "@$(now)" +%FT%TZ)" "$commit" "$1" "$scale" "$2" "$3" "$seed"
+    # A torn last line must not swallow this one.
+    [[ -z $(tail --bytes 1 "$record") ]] || echo >>"$record"
+    if has_own_sizes; then size=custom; fi
+    row=("$(date --utc --date "@$(now)" +%FT%TZ)" "$commit" "$1" "$size" "$2" "$3" "$seed"
         "$(cut -d: -f1 "$4" | sort --unique | paste -sd,)")
     echo "${row[*]}" >>"$record" || refuse "failed to write to $record"
+}
+
+# note_failure NAME SEED
+note_failure() {
+    failed+=("$1")
+    repeats+=("$repeat --seed $2 $1")
 }
 
 # attempt NAME [DEADLINE OUTCOME]: runs a check. If the deadline ends it, it has that outcome.
@@ -76,6 +86,8 @@ attempt() {
     late) outcome=$3 ;;
     *) outcome=failed ;;
     esac
+    # Cargo goes on after a test has failed, so the budget may end a check that has found a fault.
+    if [[ $outcome == cut ]] && grep -qE '^test .* FAILED$' "$log"; then outcome=failed; fi
     if [[ $outcome == skipped && ! -s $omissions ]]; then
         OMISSIONS_FILE=$omissions testnet/checks/omit.sh "$name" "$(tail -n 1 "$log")" 2>/dev/null
     fi
@@ -92,7 +104,7 @@ attempt() {
     esac
     if [[ $line == FAILED* ]]; then
         tail -n 60 "$log"
-        failed+=("$name")
+        note_failure "$name" "$seed"
     fi
     echo "$name: $line"
     summary+=("$name: $line")

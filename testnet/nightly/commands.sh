@@ -7,6 +7,17 @@ for variable in AETHER_{CHAOS_SEEDS,CLUSTER_SEEDS,DRILLS,FUZZ_SECONDS,HISTORIES,
     given[$variable]=${!variable-}
     unset "$variable"
 done
+# Left over from a replay, these would silently shrink every simulation.
+unset AETHER_SEED AETHER_SECONDS FULL_SIZE
+
+# Whether the caller has set a size. Such a run doesn't count as a check's turn.
+has_own_sizes() {
+    local variable
+    for variable in "${!given[@]}"; do
+        [[ $variable == AETHER_@(OLD|PROFILE) || -z ${given[$variable]} ]] || return 0
+    done
+    return 1
+}
 
 # size FULL SHORT [ROUND]: prints the one that applies. A round has the short one, unless given.
 size() {
@@ -64,7 +75,7 @@ lab_with_jumps() {
     if command -v faketime >/dev/null; then
         export AETHER_CLOCK_JUMPS=1
     else
-        testnet/checks/omit.sh chaos/clocks "clock jumps need faketime"
+        testnet/checks/omit.sh chaos/clocks "clock jumps need faketime" || return
     fi
     lab "$@"
 }

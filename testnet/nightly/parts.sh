@@ -35,9 +35,9 @@ part_seeds() {
     brief mesh "$seeds" tests "${sim[@]}" -- roster::hostile directory::hostile
     brief crdt "$seeds" tests "${sim[@]}" -- what_was_written_is_held_by_all
     brief consensus "$seeds" tests "${sim[@]}" -- a_group_agrees_though_some_lie
-    # The fixed seeds count towards the seconds, so only few of them run.
-    long new AETHER_SECONDS="$(size 60 25)" FRESH_SEED="$seed" FULL_SIZE=0 \
-        tests "${sim[@]}" -- --show-output
+    # The fixed seeds count towards the seconds, so only few of them run. The new ones come from the
+    # clock, and a failure prints the command that replays it.
+    long new AETHER_SECONDS="$(size 60 25)" FULL_SIZE=0 tests "${sim[@]}" -- --show-output
     check years AETHER_SEEDS=$((count / 20 + 1)) tests "${sim[@]}" --test it -- years::
 }
 

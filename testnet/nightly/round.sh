@@ -1,22 +1,25 @@
 # shellcheck shell=bash disable=SC2154
 # Sourced by nightly.sh: a round, which runs as many checks as fit a budget of time.
 
-# For each check: when it last had its turn, how long it took when it last passed, and how it last
-# ended. An ordinary failure or a cut doesn't use up the turn, so such a check comes again soon.
-declare -A last_turn=() last_seconds=() last_outcome=() estimate=()
+# For each check: the row of its last turn, how long it took when it last passed, and the seed with
+# which it failed since. An ordinary failure or a cut doesn't use up the turn, so such a check comes
+# again soon. Rows give the order, since clocks can be wrong.
+declare -A last_turn=() last_seconds=() failed_seed=() was_cut=() estimate=()
 
 read_record() {
-    local date name size outcome seconds
+    local row=0 name size outcome seconds seed
     [[ -f $record ]] || return 0
-    while IFS=$'\t' read -r date _ name size outcome seconds _; do
-        [[ $seconds =~ ^[0-9]+$ && ($size == round || $size-$outcome == full-ok) ]] || continue
-        # A cut says nothing about an earlier failure.
-        if [[ $outcome == cut && ${last_outcome[$name]-} == @(failed*|timeout) ]]; then
-            outcome='failed, then cut'
-        fi
-        last_outcome[$name]=$outcome
-        [[ $outcome != @(ok|skipped|timeout) ]] || last_turn[$name]=$date
-        [[ $size-$outcome != round-ok ]] || last_seconds[$name]=$seconds
+    while IFS=$'\t\r' read -r _ _ name size outcome seconds seed _; do
+        [[ $seed =~ ^[0-9]+$ && ($size == round || $size-$outcome == full-ok) ]] || continue
+        row=$((row + 1))
+        was_cut[$name]=''
+        case $outcome in
+        ok | skipped) last_turn[$name]=$row failed_seed[$name]='' ;;
+        timeout) last_turn[$name]=$row failed_seed[$name]=$seed ;;
+        failed) failed_seed[$name]=$seed ;;
+        cut) was_cut[$name]=1 ;;
+        esac
+        [[ $size-$outcome != round-ok || $seconds != +([0-9]) ]] || last_seconds[$name]=$seconds
     done <"$record"
 }
 
@@ -41,7 +44,7 @@ keep_checks_of_rounds() {
 oldest_first() {
     local name
     for name; do echo "${last_turn[$name]-0} $name"; done |
-        LC_ALL=C sort --stable --key 1,1 | cut -d' ' -f2
+        sort --stable --numeric-sort --key 1,1 | cut -d' ' -f2
 }
 
 # not_covered WHY NAME...: adds a paragraph to the summary.
@@ -51,11 +54,13 @@ not_covered() {
 
 # take_turn NAME END IS-FIRST: runs a check until its own limit, or the end of the round.
 take_turn() {
+    # Another seed would clear a failure without trying it.
+    local seed=${given_seed:-${failed_seed[$1]:-$seed}}
     # The limit leaves time for a first build of what only this check needs.
     local limit=$(($(now) + 3 * ${estimate[$1]} + 20 * 60))
     if ((limit <= $2)); then
         attempt "$1" "$limit" timeout
-    elif $3 && [[ ${last_outcome[$1]-} == *cut ]]; then
+    elif $3 && [[ ${was_cut[$1]-} ]]; then
         # Otherwise a hang would take all of every short round, and never fail.
         attempt "$1" "$2" timeout
     else
@@ -83,10 +88,10 @@ run_round() {
         else
             long+=("$name")
         fi
-        if [[ ${last_outcome[$name]-} == @(failed*|timeout) &&
+        if [[ ${failed_seed[$name]-} &&
             " ${passed[*]} ${skipped[*]} ${failed[*]} " != *" $name "* ]]; then
-            summary+=("$name: FAILED in an earlier round, whose seed is in $record")
-            failed+=("$name")
+            summary+=("$name: FAILED in an earlier round")
+            note_failure "$name" "${failed_seed[$name]}"
         fi
     done
     for name in $(scale=full short='' all_names); do

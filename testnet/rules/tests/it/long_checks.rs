@@ -90,9 +90,46 @@ fn a_seed_reaches_the_check_the_record_and_the_advice() {
     let text = tree.run(1, "A='echo $seed >used; false' nightly.sh --minutes 10 mock/a");
     let seed = tree.record("7");
     assert_eq!(tree.run(0, "cat used").trim(), seed);
-    let repeat = format!("testnet/nightly.sh --minutes 10 --seed {seed} mock/a");
+    let repeat = format!("testnet/nightly.sh --minutes 90 --seed {seed} mock/a");
     assert!(text.contains(&repeat), "{text}");
     tree.run(0, &format!("A='test $seed = {seed}' {repeat}"));
+}
+
+#[test]
+fn a_check_that_has_failed_gets_the_same_seed_until_it_passes() {
+    let tree = Tree::new("again");
+    tree.run(1, "A=false nightly.sh --minutes 10 --seed 111 mock/a");
+    tree.says(1, "nightly.sh --minutes 1 mock/a", &["--seed 111 mock/a"]);
+    tree.run(0, "A='test $seed = 111' nightly.sh --minutes 10 mock/a");
+    tree.run(0, "A='test $seed != 111' nightly.sh --minutes 10 mock/a");
+}
+
+#[test]
+fn a_failed_test_counts_although_the_budget_ends_its_check() {
+    let line = r#"B='echo "test sums ... FAILED"; hang 10' nightly.sh --minutes 10"#;
+    Tree::new("hidden").says(1, line, &["mock/b: FAILED"]);
+}
+
+#[test]
+fn neither_a_wrong_date_nor_a_torn_row_changes_a_round() {
+    let tree = Tree::new("damage");
+    tree.run(0, "nightly.sh --minutes 5 mock/a; sed -i s/^1970/2099/ target/nightly/record.tsv");
+    tree.run(0, "printf torn >>target/nightly/record.tsv");
+    for _ in 0..2 {
+        tree.run(0, "nightly.sh --minutes 5 mock/a mock/b");
+    }
+    assert_eq!(tree.record("3"), "a, torn, b, a");
+}
+
+#[test]
+fn a_run_with_the_callers_sizes_is_no_turn_and_a_replays_variables_are_dropped() {
+    let tree = Tree::new("variables");
+    tree.run(0, "AETHER_SEEDS=1 nightly.sh mock/a");
+    tree.run(
+        0,
+        "AETHER_SEED=7 FULL_SIZE=0 A='test -z ${AETHER_SEED-}${FULL_SIZE-}' nightly.sh mock/a",
+    );
+    assert_eq!(tree.record("4"), "custom, full");
 }
 
 #[test]
