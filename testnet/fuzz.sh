@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Fuzzes the decoders of what peers and clients send, with libFuzzer. Needs a C++ compiler and jq.
 #
-#   testnet/fuzz.sh [--quick] [SECONDS] [FOLDER/TARGET ...]     60 seconds each; all unless named
+#   testnet/fuzz.sh [--quick] [SECONDS [FOLDER/TARGET ...]]     60 seconds each; all unless named
 #   testnet/fuzz.sh --list
 #   testnet/fuzz.sh --next COUNT     names the targets that were fuzzed longest ago
 #   testnet/fuzz.sh --check          only checks the types of all targets, on the tests' build
@@ -48,6 +48,7 @@ check_types() {
 
 is_quick=false
 case ${1-} in
+    -h | --help) exec sed -n '2,/^set /s/^# \?//p' testnet/fuzz.sh ;;
     --list) list; exit ;;
     --next) next "${2-}"; exit ;;
     --check) check_types; exit ;;

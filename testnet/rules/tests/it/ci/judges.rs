@@ -27,7 +27,7 @@ fn a_judge_runs_if_its_subject_has_changed() {
         ("CI_BASE=HEAD", ""),
         ("CI_BASE=HEAD~", "c"),
         ("CI_BASE=unknown", "a b c"),
-        ("git branch level; git branch -qu level;", "b c"),
+        ("git update-ref refs/remotes/origin/main HEAD;", "b c"),
         ("git update-ref refs/remotes/origin/main HEAD~;", "c"),
         ("touch a/src/tests.rs;", "c"),
         ("touch a/src/new.rs;", "a c"),
