@@ -47,12 +47,9 @@ fn serve(host: &Host, address: &str, folder: &Path, edges: &[&str]) {
 fn each_visitor_gets_a_near_edge_that_is_alive() {
     let Some(mut world) = world() else { return };
     let (center, resolver) = world.public().unwrap();
-    if output(&center, "sh", &["-c", "PATH=$PATH:/usr/sbin; ls /dev/net/tun && which unbound dig"])
-        .lines()
-        .count()
-        < 3
-    {
-        return super::skip("lab/regions", "unbound, dig and /dev/net/tun are needed");
+    let find_tools = "PATH=$PATH:/usr/sbin; test -w /dev/net/tun && which unbound dig";
+    if output(&center, "sh", &["-c", find_tools]).lines().count() < 2 {
+        return super::skip("lab/regions", "unbound, dig and a writable /dev/net/tun are needed");
     }
     let (folder, mut edges) = (tempfile::tempdir().unwrap(), Vec::<Node>::new());
     let regions = [(); 3].map(|()| (world.public().unwrap(), world.public().unwrap()));
