@@ -28,11 +28,17 @@ async fn join(map: &ShardedMap) -> Member {
     (node, map)
 }
 
+/// Waits until a map has settled. Moving all shards takes long on a busy machine, so the time limit
+/// is for each step.
 async fn settled(map: &ShardedMap, nodes: usize, shards: usize) {
-    let holds = |table: &Table| {
-        table.nodes.len() == nodes && table.shards.len() == shards && table.is_settled()
-    };
-    soon("the map to settle", map.wait_for(holds)).await.unwrap();
+    let mut table = map.table().unwrap();
+    let max_epoch = table.epoch + 10 * (nodes * shards) as u64 + 100;
+    while table.nodes.len() != nodes || table.shards.len() != shards || !table.is_settled() {
+        assert!(table.epoch < max_epoch, "the map never settles: {table:?}");
+        let step = map.wait_for(|next| next.epoch != table.epoch);
+        soon(&format!("the step after {table:?}"), step).await.unwrap();
+        table = map.table().unwrap();
+    }
 }
 
 async fn cluster(nodes: usize, layout: Layout) -> Vec<Member> {
