@@ -102,7 +102,8 @@ run() {
     # a process group.
     timeout --kill-after 10 "$1" cargo test --locked --target-dir "$work/target" \
         --package "$crate" --package aether-features-external \
-        --config "profile.dev.package.$crate.incremental=true" "${@:2}" >"$work/log" 2>&1 </dev/null &
+        --config "profile.dev.package.$crate.incremental=true" \
+        "${@:2}" >"$work/log" 2>&1 </dev/null &
     running=$!
     while kill -0 "$running" && [[ -z $(first_failure) ]]; do sleep 0.1; done
     [[ -z $(first_failure) ]] || stop_cargo

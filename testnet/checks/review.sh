@@ -7,7 +7,8 @@
 # machine, with blanks between them.
 set -euo pipefail
 file=${1:?usage: testnet/checks/review.sh OMISSIONS-FILE}
-allowed=" $(sed 's/#.*//' "$(dirname "$0")/allowed.txt" | xargs) $(xargs <<<"${ALLOWED_OMISSIONS-}") "
+allowed=" $(sed 's/#.*//' "$(dirname "$0")/allowed.txt") ${ALLOWED_OMISSIONS-} "
+allowed=${allowed//$'\n'/ }
 omissions=$(sort --unique <"$file")
 [[ $omissions ]] || exit 0
 

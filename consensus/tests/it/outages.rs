@@ -13,8 +13,8 @@ use crate::{
     snapshots::{TextStore, all, fill, open, pass_checkpoints, until},
 };
 
-/// Opens the group on its first `count` validators, with a fixed timeout, and waits until each knows
-/// that all vote.
+/// Opens the group on its first `count` validators, with a fixed timeout, and waits until each
+/// knows that all vote.
 async fn validators(mesh: &Mesh, count: usize, timeout: Duration) -> Vec<Group<TextStore>> {
     let (genesis, mut groups) = (mesh.genesis(4), Vec::new());
     let pacing = Pacing { least: timeout, most: timeout };
