@@ -125,7 +125,7 @@ async fn what_a_snapshot_has_applied_leaves_the_pool() {
 
     // The follower sends the command to a validator that can't propose alone, and is then blocked
     // until long after the command's block is pruned. A silent follower gets no proposal.
-    // A new link would bring it the open proposal, so the other validator takes none for now.
+    // A new link would bring it the open proposal, so the other validator refuses links to it.
     mesh.node(1).block(mesh.node(2).id()).await.unwrap();
     let validator = open_validator(0).await.unwrap();
     let sent = follower.send(&(99, "sent".to_owned())).await.unwrap();
