@@ -11,7 +11,10 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
     task::{Context, Poll, ready},
     time::Duration,
@@ -35,6 +38,8 @@ struct Source {
     /// The time of the last sample that found `has_read` set, in microseconds.
     heard: AtomicU64,
     is_cut: AtomicBool,
+    /// The number of cuts that have ended.
+    ended_cuts: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -74,12 +79,17 @@ impl Hearing {
     }
 
     /// Holds back all that these peers send, and nothing from others. Returns the peers that are
-    /// heard again. The caller must close their connections, which wakes the waiting readers.
+    /// heard again. What was held back is lost, so their streams fail, and the caller must close
+    /// their connections.
     pub(crate) fn cut(&self, peers: BTreeSet<PeerId>) -> Vec<PeerId> {
         let mut sources = self.sources();
         for (peer, source) in &sources.connected {
             if let Some(source) = source.upgrade() {
-                source.is_cut.store(peers.contains(peer), Relaxed);
+                let is_cut = peers.contains(peer);
+                if sources.cut.contains(peer) && !is_cut {
+                    source.ended_cuts.fetch_add(1, Relaxed);
+                }
+                source.is_cut.store(is_cut, Release);
             }
         }
         let restored = sources.cut.difference(&peers).copied().collect();
@@ -97,10 +107,11 @@ impl Hearing {
                 has_read: false.into(),
                 heard: 0.into(),
                 is_cut,
+                ended_cuts: 0.into(),
             })
         });
         sources.connected.insert(peer, Arc::downgrade(&source));
-        Heard { inner: muxer, source }
+        Heard::new(muxer, source)
     }
 }
 
@@ -108,11 +119,17 @@ impl Hearing {
 pub(super) struct Heard<T> {
     inner: T,
     source: Arc<Source>,
+    /// The number of cuts that had ended when this was opened.
+    earlier_cuts: u64,
 }
 
 impl<T> Heard<T> {
+    fn new(inner: T, source: Arc<Source>) -> Self {
+        Self { inner, earlier_cuts: source.ended_cuts.load(Relaxed), source }
+    }
+
     fn stream<S>(&self, inner: S) -> Heard<S> {
-        Heard { inner, source: Arc::clone(&self.source) }
+        Heard::new(inner, Arc::clone(&self.source))
     }
 }
 
@@ -152,8 +169,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Heard<S> {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        if self.source.is_cut.load(Relaxed) {
+        if self.source.is_cut.load(Acquire) {
             return Poll::Pending;
+        }
+        if self.source.ended_cuts.load(Relaxed) != self.earlier_cuts {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         let len = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
         if len > 0 {
@@ -188,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_holds_back_reads_from_one_peer_and_no_writes() {
+    fn a_cut_loses_the_reads_from_one_peer_and_no_writes() {
         let hearing = Hearing::default();
         let [cut, other] = [(); 2].map(|()| PeerId::random());
         let connect = |peer| hearing.wrap(peer, Cursor::new(vec![0; 8]));
@@ -204,7 +224,9 @@ mod tests {
         assert!(!reads(&mut later));
         assert!(reads(&mut connect(other)));
         assert_eq!(hearing.cut(BTreeSet::new()), [cut]);
-        assert!(reads(&mut later));
+        assert!(later.read(&mut [0]).now_or_never().unwrap().is_err());
+        let mut afterwards = later.stream(Cursor::new(vec![0; 8]));
+        assert_eq!(afterwards.read(&mut [0]).now_or_never().unwrap().unwrap(), 1);
     }
 
     #[test]
