@@ -193,6 +193,13 @@ impl Drop for Node {
         if matches!(self.process.try_wait(), Ok(None)) {
             self.kill();
         }
+        // The log is about to be deleted with its folder.
+        if thread::panicking() {
+            let log = fs::read_to_string(self.data.with_extension("log")).unwrap_or_default();
+            let lines: Vec<&str> = log.lines().collect();
+            let end = lines[lines.len().saturating_sub(20)..].join("\n");
+            println!("the log of {} ends with:\n{end}", self.data.display());
+        }
     }
 }
 
