@@ -78,6 +78,15 @@ refuse() {
 
 all_names() { for part in "${parts[@]}"; do "part_$part"; done; }
 
+print_summary() {
+    printf '\n==> %d of %d checks passed in %d min, with seed %d\n' \
+        ${#passed[@]} ${#chosen[@]} $((SECONDS / 60)) "$seed"
+    printf '%s\n' "${summary[@]}"
+    ((${#failed[@]})) || return 0
+    echo "to repeat what failed:"
+    printf '    %s\n' "${repeats[@]}"
+}
+
 short='' minutes='' given_seed='' is_list='' wanted='' running=''
 asked=() chosen=() passed=() skipped=() failed=() repeats=() summary=()
 while (($#)); do
@@ -138,7 +147,7 @@ mkdir -p "$logs" "$(dirname "$record")"
 touch "$record" || refuse "failed to write to $record"
 commit=$(git describe --always --dirty --exclude '*' 2>/dev/null || echo unknown)
 trap stop_running EXIT
-trap 'exit 130' INT TERM
+trap 'summary+=("INTERRUPTED before the end"); print_summary; exit 130' INT TERM
 echo "commit $commit; to repeat a check with this run's seeds: $repeat --seed $seed PART/CHECK"
 if [[ $minutes ]]; then
     run_round
@@ -146,12 +155,6 @@ else
     for name in "${chosen[@]}"; do attempt "$name"; done
 fi
 
-printf '\n==> %d of %d checks passed in %d min, with seed %d\n' \
-    ${#passed[@]} ${#chosen[@]} $((SECONDS / 60)) "$seed"
-printf '%s\n' "${summary[@]}"
-if ((${#failed[@]})); then
-    echo "to repeat what failed:"
-    printf '    %s\n' "${repeats[@]}"
-    exit 1
-fi
+print_summary
+((${#failed[@]} == 0)) || exit 1
 ((${#passed[@]})) || { echo "FAILED: no check ran to its end"; exit 1; }

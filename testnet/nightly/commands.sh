@@ -45,13 +45,11 @@ long() { [[ $scale == short ]] || check "$@"; }
 
 build_tests() { cargo test --locked --workspace --no-run; }
 
-# tests CARGO-ARGUMENT... -- [FILTER | --OPTION=VALUE]...: runs tests at their full sizes, with
-# those that are marked as long. A filter that matches none fails, or a test that was renamed would
-# silently stop running.
-tests() {
+# usual_tests CARGO-ARGUMENT... -- [FILTER | --OPTION=VALUE]...: runs tests at their full sizes. A
+# filter that matches none fails, or a test that was renamed would silently stop running.
+usual_tests() {
     local cargo=(cargo test --locked --no-fail-fast) listed filter
     while [[ $1 != -- ]]; do cargo+=("$1") && shift; done
-    [[ " $* " == *" --ignored "* ]] || set -- "$@" --include-ignored
     listed=$("${cargo[@]}" "$@" --list) || return
     for filter in "$@" ''; do
         [[ $filter == -* ]] || grep -q "$filter.*: test$" <<<"$listed" || {
@@ -60,6 +58,12 @@ tests() {
         }
     done
     FULL_SIZE=${FULL_SIZE-1} "${cargo[@]}" "$@"
+}
+
+# The same, with the tests that are marked as long.
+tests() {
+    [[ " $* " == *" --ignored "* ]] || set -- "$@" --include-ignored
+    usual_tests "$@"
 }
 
 # Runs tests with optimization and assertions.

@@ -46,10 +46,9 @@ part_sizes() {
     local package
     for package in aether-{mesh,mesh-store,crdt,mesh-consensus,cdn,evm,jobs,kv,ledger,queue} \
         aether-{tables,node,examples,bench,chaos}; do
-        check "$package" FULL_SIZE=1 cargo test --locked --no-fail-fast -p "$package" --tests
+        check "$package" usual_tests -p "$package" --tests --
     done
-    check aether-lab FULL_SIZE=1 \
-        cargo test --locked --no-fail-fast -p aether-lab --tests -- --skip=networks::
+    check aether-lab usual_tests -p aether-lab --tests -- --skip=networks::
 }
 
 part_model() {

@@ -165,6 +165,20 @@ fn a_run_in_which_nothing_passes_fails() {
 }
 
 #[test]
+fn a_check_fails_if_it_has_no_test_to_run() {
+    let line = "A='usual_tests -p toy --tests --' nightly.sh mock/a";
+    let tree = Tree::new("empty");
+    tree.says(1, line, &["mock/a: FAILED"]);
+    tree.says(0, &format!("LISTED='sums: test' {line}"), &["mock/a: ok"]);
+}
+
+#[test]
+fn an_interrupted_run_says_what_it_has_found() {
+    let line = "A=false B='kill -TERM $$; sleep 3600' nightly.sh --minutes 90";
+    Tree::new("interrupted").says(130, line, &["mock/a: FAILED", "INTERRUPTED"]);
+}
+
+#[test]
 fn a_hang_fails_at_its_limit_and_the_round_goes_on() {
     let tree = Tree::new("limit");
     tree.says(1, "A='hang 32' nightly.sh --minutes 90", &["mock/a: FAILED: timed out"]);

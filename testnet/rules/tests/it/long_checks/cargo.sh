@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Takes the place of Cargo for testnet/mutants.sh. The crate's source says how its tests end.
+# Takes the place of Cargo. The crate's source says how its tests end.
 case "$* $(cat deep/toy/src/lib.rs)" in
     metadata*) echo "{\"target_directory\":\"$PWD/target\"}" ;;
+    *--list*) echo "${LISTED-}" ;;
     *--no-run*invalid) exit 101 ;;
     *--no-run*) mkdir -p target/debug/{.fingerprint,build,deps} ;;
     *wrong) printf 'running 2 tests\ntest sums ... FAILED\n' && sleep 3600 ;;
