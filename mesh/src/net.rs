@@ -4,6 +4,7 @@ pub(crate) mod behaviour;
 mod channels;
 mod gossipsub;
 mod pings;
+mod relay_server;
 mod task;
 pub(crate) mod transport;
 

@@ -20,7 +20,7 @@ use libp2p::{
 };
 use prometheus_client::registry::Registry;
 
-use super::pings;
+use super::{pings, relay_server::RelayServer};
 use crate::{
     config::Config,
     discovery::mdns::MeshMdns,
@@ -70,7 +70,7 @@ pub(crate) struct Nat {
     pub(crate) autonat_client: Toggle<autonat::v2::client::Behaviour>,
     autonat_server: Toggle<autonat::v2::server::Behaviour>,
     dcutr: Toggle<dcutr::Behaviour>,
-    pub(crate) relay: Toggle<relay::Behaviour>,
+    pub(crate) relay: Toggle<RelayServer>,
     relay_client: relay::client::Behaviour,
 }
 
@@ -236,7 +236,7 @@ fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<Memo
 const RELAY_BURST: NonZeroU32 = NonZeroU32::new(60).expect("the constant is not zero");
 
 /// Builds the relay server, unless this node never relays.
-fn relay_server(local: PeerId, config: &Config) -> Option<relay::Behaviour> {
+fn relay_server(local: PeerId, config: &Config) -> Option<RelayServer> {
     let is_asked = config.roles.relay;
     if !is_asked && (!config.relay_when_public || !config.preset.is_internet()) {
         return None;
@@ -254,10 +254,7 @@ fn relay_server(local: PeerId, config: &Config) -> Option<relay::Behaviour> {
     let limits = limits
         .reservation_rate_per_peer(RELAY_BURST, Duration::from_secs(1))
         .circuit_src_per_peer(RELAY_BURST, Duration::from_secs(1));
-    let mut relay = relay::Behaviour::new(local, limits);
     // An explicitly configured relay is enabled even without a confirmed address. Other nodes start
     // relaying once they are reachable.
-    let status = if is_asked { relay::Status::Enable } else { relay::Status::Disable };
-    relay.set_status(Some(status));
-    Some(relay)
+    Some(RelayServer::new(local, limits, is_asked))
 }

@@ -15,7 +15,7 @@ use std::net::IpAddr;
 
 use libp2p::{
     core::ConnectedPoint,
-    kad, relay,
+    kad,
     swarm::{DialError, FromSwarm, NetworkBehaviour as _, NewExternalAddrCandidate},
 };
 
@@ -225,8 +225,7 @@ impl Network {
         let mode = if is_public { kad::Mode::Server } else { kad::Mode::Client };
         behaviour.kad.set_mode(Some(mode));
         if let Some(relay) = behaviour.nat.relay.as_mut() {
-            let status = if relays { relay::Status::Enable } else { relay::Status::Disable };
-            relay.set_status(Some(status));
+            relay.set_enabled(relays);
         }
         tracing::info!(
             is_public,
