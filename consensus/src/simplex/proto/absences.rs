@@ -7,6 +7,9 @@
 //!
 //! A leader that votes, but whose own turns keep failing, is suspended for a while. If that is true
 //! of more stake than may be faulty, the fault is this member's or the network's, and none is.
+//!
+//! Members' timeouts can differ widely. A view that more stake than may be faulty has given up can
+//! never be final, so the others give it up too, instead of waiting out the longest timeouts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -89,7 +92,17 @@ impl Absences {
         doublings.is_some_and(|times| now.since(*last) < SUSPENSION * 2_u32.pow(times.min(4)))
     }
 
-    /// Nullifies the current view if its leader is absent. Call this after each input.
+    /// Whether too many validators have nullified the current view for it to become final.
+    fn is_view_lost<S: Scheme>(&self, simplex: &Simplex<S>) -> bool {
+        let set = &simplex.config().validators;
+        let has_given_up =
+            |index| self.given_up.get(&Peer::validator(index)) == Some(&simplex.view());
+        let quitters = (0..).zip(set.iter()).filter(|(index, _)| has_given_up(*index));
+        quitters.map(|(_, validator)| validator.stake).sum::<u64>() > set.faulty()
+    }
+
+    /// Nullifies the current view if its leader is absent, or the view is lost. Call this after
+    /// each input.
     pub fn skip_absent_leader<S: Scheme>(
         &self,
         now: Time,
@@ -99,7 +112,9 @@ impl Absences {
         let index = simplex.leader(simplex.view());
         let leader = Peer::validator(index);
         let has_given_up = self.given_up.get(&leader) == Some(&simplex.view());
-        if self.failing_leaders(now, simplex).contains(&index) {
+        if self.is_view_lost(simplex) {
+            simplex.give_up_view(now);
+        } else if self.failing_leaders(now, simplex).contains(&index) {
             simplex.reject_leader(now);
         } else if simplex.config().me != Some(index)
             && (!is_linked(leader) || self.is_absent(leader) || has_given_up)

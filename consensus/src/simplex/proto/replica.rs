@@ -12,8 +12,9 @@
 //! 2. **Notarize.** A validator votes to notarize the leader's first proposal in its current view,
 //!    unless it has nullified the view. It must have the notarization and nullifications that rule
 //!    1 requires and the parent block, and its application must accept the block.
-//! 3. **Nullify.** On timeout, or at once if [the leader is absent](super::absences), a
-//!    validator nullifies its current view, unless it has voted to finalize in it.
+//! 3. **Nullify.** On timeout, or at once if [the leader is absent](super::absences) or the view
+//!    can't become final, a validator nullifies its current view, unless it has voted to finalize
+//!    in it.
 //! 4. **Next.** A notarization or nullification of the current or a later view ends the view. With
 //!    its proposal, a leader sends the certificates that ended the preceding views. Other members
 //!    forward the latest certificate after a quarter of the timeout, and also send it to any peer

@@ -26,7 +26,14 @@ impl<S: Scheme> Simplex<S> {
 
     /// Nullifies the current view, unless the group is idle or this validator has voted in it.
     pub(crate) fn reject_leader(&mut self, now: Time) {
-        if self.since.is_some() && self.log.voted(self.view).notarized.is_none() {
+        if self.log.voted(self.view).notarized.is_none() {
+            self.give_up_view(now);
+        }
+    }
+
+    /// Nullifies the current view, unless the group is idle.
+    pub(crate) fn give_up_view(&mut self, now: Time) {
+        if self.since.is_some() {
             self.now = now;
             self.nullify();
             self.try_propose();

@@ -95,6 +95,27 @@ fn nobody_waits_for_a_leader_that_has_nullified_its_own_view() {
 }
 
 #[test]
+fn nobody_waits_out_a_view_that_too_many_have_nullified_for_it_to_be_final() {
+    for has_voted in [false, true] {
+        let mut script = Script::new();
+        let mut absences = Absences::default();
+        script.certify(1, Choice::Nullify);
+        script.give(Input::Work(true));
+        if has_voted {
+            let block = block(2, b"item");
+            script.propose(&block);
+            script.judge(&block, true);
+        }
+        for (from, view, expected) in [(2, 2, &[][..]), (3, 1, &[]), (3, 2, &[Choice::Nullify])] {
+            let vote = Vote { epoch: 0, view, choice: Choice::Nullify };
+            absences.on_vote(&script.simplex, Peer::validator(from), &vote);
+            absences.skip_absent_leader(Time::ZERO, &mut script.simplex, |_| true);
+            assert_eq!(votes(&script.give(Input::Timeout)), expected);
+        }
+    }
+}
+
+#[test]
 fn an_outage_does_not_count_as_the_usual_pace() {
     let mut script = Script::new();
     script.give(Input::Work(true));
