@@ -91,7 +91,7 @@ profile=${AETHER_PROFILE:-dev}
 programs=(--bin aether)
 [ $# = 0 ] || programs+=(--bin aether-lab --bin aether-chaos --bin pool)
 
-echo "building, profile $profile: the first build takes about 14 minutes on two slow cores" >&2
+echo "building, profile $profile: the first build takes about 12 minutes on two slow cores" >&2
 target=$(
     cd "$root"
     # The whole workspace has the features of the tests, which then compile nothing again.
