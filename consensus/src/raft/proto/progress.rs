@@ -85,6 +85,11 @@ impl Progress {
         self.next = self.next.max(self.matched + 1);
     }
 
+    /// Whether the follower may lack entries up to `base`, which the leader has discarded.
+    pub(super) const fn is_behind(&self, base: u64) -> bool {
+        if self.is_probing { self.next <= base } else { self.matched < base }
+    }
+
     /// Whether a rejection of the entry at `prev` is current, rather than stale or duplicated.
     pub(super) const fn is_rejected_by(&self, prev: u64) -> bool {
         if self.is_probing { prev + 1 == self.next } else { prev > self.matched }

@@ -275,11 +275,15 @@ impl Raft {
     }
 
     /// Appends a proposal, unless a leadership transfer is in progress or too many bytes are
-    /// uncommitted or unsynced.
+    /// uncommitted or unsynced. A follower that needs a snapshot has to propose again later: the
+    /// snapshot could cover its entry, and it would never learn the result.
     fn append_proposal(&mut self, from: ReplicaId, data: Arc<[u8]>) {
         let State::Leader(leader) = &self.state else { return };
         let outstanding = self.log.bytes_after(self.commit.min(self.disk.durable));
-        if leader.transfer.is_none() && outstanding < self.config.max_uncommitted {
+        let base = self.log.base().last.index;
+        let needs_snapshot = leader.followers.get(&from).is_some_and(|from| from.is_behind(base));
+        if leader.transfer.is_none() && outstanding < self.config.max_uncommitted && !needs_snapshot
+        {
             self.append_own(Payload::Data(data));
             self.expect_commit(&from, self.log.last().index);
         }

@@ -52,6 +52,27 @@ fn a_follower_behind_the_base_gets_no_entries_until_it_has_fetched_a_snapshot() 
 }
 
 #[test]
+fn a_leader_takes_no_proposal_that_a_snapshot_could_hide_from_its_follower() {
+    for is_probed in [false, true] {
+        let mut net = retaining(100, 100);
+        net.isolate(&[2]);
+        (0..4).for_each(|_| net.propose(0));
+        net.ask(0, Input::Compact);
+        if is_probed {
+            net.isolate(&[]);
+            net.run(3 * HEARTBEAT);
+        }
+        let last = net[0].log().last().index;
+        let propose = || Body::Propose { data: [1].into() };
+        net.tell(2, 0, 1, propose());
+        assert_eq!(net[0].log().last().index, last);
+        net.tell(2, 0, 1, Body::Appended { index: last });
+        net.tell(2, 0, 1, propose());
+        assert_eq!(net[0].log().last().index, last + 1);
+    }
+}
+
+#[test]
 fn no_append_skips_entries_that_were_compacted_while_it_waited() {
     let config = Config { max_inflight: 1, retain: 100, max_retain: 100, ..Config::default() };
     let mut net = Net::led_with(config, 3, 0);
