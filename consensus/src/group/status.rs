@@ -63,9 +63,9 @@ pub struct Progress {
     /// [may be wrong](Halt::spoils_state).
     pub halt: Option<Halt>,
     /// How many blocks this member lacks by the validators' reports, unless it is current. It is 0
-    /// while a validator that decides alone asks the other members after its start.
+    /// while a validator asks the other members after its start.
     pub behind_by: Option<u64>,
-    /// Whether this validator has joined, lost its disk or been restored, and only follows until
+    /// Whether this validator has joined, lost its disk or runs on a copy, and only follows until
     /// the others or its [operator](crate::Group::admit) admit it.
     pub is_unadmitted: bool,
     /// Whether so many validators have another state that no quorum shares this member's. It

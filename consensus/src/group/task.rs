@@ -167,6 +167,7 @@ impl Driver {
     ) {
         self.build_snapshot();
         self.trust_time(self.time());
+        self.note_companions();
         self.drain_outputs();
         let mut stopping = std::pin::pin!(node.stopping());
         let mut flushes = self.store.flush_requests();

@@ -31,6 +31,9 @@ pub enum Condition {
     TooFewVoters,
     /// The group works, and all its voters are current.
     Healthy,
+    /// In place of [`NoMajority`](Self::NoMajority), if this voter
+    /// [waits for the other members](MemberState::AwaitsMembers).
+    AwaitsMembers(PublicKey),
 }
 
 impl Health {
@@ -44,7 +47,8 @@ impl Health {
         } else if voters == 0 {
             Condition::Unanswered
         } else if !self.has_majority() {
-            Condition::NoMajority
+            let waiting = self.voters().find(|voter| voter.state == MemberState::AwaitsMembers);
+            waiting.map_or(Condition::NoMajority, |voter| Condition::AwaitsMembers(voter.id.node))
         } else if !self.is_available() {
             let full = self.voters().find(|voter| voter.state == MemberState::DiskFull);
             full.map_or(Condition::Electing, |voter| Condition::DiskFull(voter.id.node))
@@ -99,6 +103,8 @@ mod tests {
     #[test]
     fn a_missing_majority_is_told_by_its_cause() {
         assert_eq!(seen_by(id(0), &voters(&[])), Condition::Unanswered);
+        let on_copy = voters(&[Down, AwaitsMembers, NoLeader]);
+        assert_eq!(seen_by(id(2), &on_copy), Condition::AwaitsMembers(id(1).node));
         let mut health = voters(&[Down, NoCopy, NoLeader]);
         assert_eq!(seen_by(id(2), &health), Condition::NoMajority);
         let restored = ReplicaId { incarnation: 2, ..id(1) };

@@ -70,12 +70,15 @@ pub enum MemberState {
     /// The member or its leader runs an older release that sends no status reports, or its leader
     /// is [unreachable](Health::unreachable_leader).
     Unknown,
+    /// The member runs on a copy of its data folder, which may be old. It has no vote until it has
+    /// heard every other member, or a leader.
+    AwaitsMembers,
 }
 
 impl MemberState {
-    /// Whether the member is running and still has its data.
+    /// Whether the member is running, and is known to still have its data.
     pub const fn is_up(self) -> bool {
-        !matches!(self, Self::Stopped | Self::NoCopy | Self::Down)
+        !matches!(self, Self::Stopped | Self::NoCopy | Self::Down | Self::AwaitsMembers)
     }
 }
 
@@ -176,6 +179,7 @@ fn state(id: &ReplicaId, finding: Option<&Finding>, leader: Leader<'_>) -> Membe
         Some(Finding::Copy { report: Some(report), .. }) => match report {
             _ if report.replica != *id => MemberState::NoCopy,
             Report { is_running: false, .. } => MemberState::Stopped,
+            _ if report.awaits_members() => MemberState::AwaitsMembers,
             Report { is_writable: false, .. } => MemberState::DiskFull,
             Report { leader: Some(followed), .. } if leader.unreachable() == Some(*followed) => {
                 MemberState::Unknown

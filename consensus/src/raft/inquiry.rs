@@ -322,6 +322,7 @@ mod tests {
             followers: vec![Follower { id, matched: 9, is_active: true, is_current: false }],
             vitals: Some(Vitals {
                 skew: -7,
+                awaits_members: true,
                 unreachable: [key(3)].into(),
                 halt: Some(Halt::LogDiffers { peer: key(3), index: 299 }),
                 ..Vitals::default()

@@ -197,6 +197,11 @@ impl Links {
         }
     }
 
+    /// Whether the host has accepted a peer's greeting on the outgoing link.
+    pub(super) fn is_greeted(&self, peer: &PublicKey) -> bool {
+        self.outbound.get(peer).is_some_and(|link| link.nonce.is_some())
+    }
+
     /// Closes all links, and drops their unsent frames.
     pub(super) fn reset(&mut self) {
         self.tasks.abort_all();

@@ -106,6 +106,8 @@ pub(super) struct Replica {
     is_confirmed: bool,
     /// Whether the replica was reopened as the only voter of a group that may have company.
     was_alone: bool,
+    /// Whether the store has a note that the replica trusts this data folder.
+    is_folder_noted: bool,
     /// Whether the replica has lost writes, and hasn't been compared with a leader since.
     pub(super) is_unchecked: bool,
     /// How many inquiries in a row each voter has left unanswered.
@@ -133,6 +135,10 @@ impl Replica {
         let (stored, head) = storage.load(slot)?;
         let mut raft = Raft::new(me, options.raft, stored, random_number(), now);
         let was_alone = raft.await_witnesses(has_seeds);
+        let trusts_folder = storage.trusts_folder(slot)?;
+        if trusts_folder == Some(false) {
+            raft.await_members();
+        }
         let halt = storage.halt(slot, &group.secret)?;
         // Earlier releases, which store no digest, followed any clock. An upgrade does so too.
         let trusted = (head.time > 0 && head.digest.is_some()).then_some(head.time);
@@ -175,6 +181,7 @@ impl Replica {
             found: BTreeSet::new(),
             is_confirmed: false,
             was_alone,
+            is_folder_noted: trusts_folder == Some(true),
             is_unchecked,
             misses: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -211,6 +218,7 @@ impl Replica {
         if self.halt.is_some() {
             return;
         }
+        self.hear_awaited_members(links);
         // A replica that doubts its clock asks another voter before it campaigns.
         if !self.reading.is_doubted || self.raft.is_only_voter() || self.raft.role() == Role::Leader
         {
@@ -270,6 +278,7 @@ impl Replica {
     pub(super) fn drive(&mut self, now: Time, wall: u64, io: &mut Io) -> Result<(), SubmitError> {
         self.check_halt(now, io).inspect_err(|_| self.discard_fetched(io))?;
         self.read_clocks(now, wall);
+        self.note_folder(io);
         self.published.send_if_modified(|published| {
             published.lacks_room = lacks_room(&self.answers, self.raft.log().membership());
             published.clock = (self.reading.time, env::now());

@@ -63,6 +63,10 @@ impl Report {
         self.vitals.as_ref()?.halt
     }
 
+    pub(super) fn awaits_members(&self) -> bool {
+        self.vitals.as_ref().is_some_and(|vitals| vitals.awaits_members)
+    }
+
     /// Whether the replica has lost writes, and no leader has taken it back yet.
     pub(super) fn is_stranded(&self) -> bool {
         let is_known = self.membership.members().any(|id| id.node == self.replica.node);

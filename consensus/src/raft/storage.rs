@@ -16,6 +16,7 @@
 //! | 4, slot, 3, index | an [`Entry`] |
 //! | 4, slot, 4 | its [`Succession`], if it has one |
 //! | 4, slot, 5 | its secret (16) and its [`Halt`], if it has halted |
+//! | 4, slot, 6 | the [identity](aether_store::Marker::identity) of the folder that it trusts |
 //! | 5, table | nothing: the table is to be deleted |
 //!
 //! A *slot* is the random number under which this node stores a group. The replica's incarnation is
@@ -66,6 +67,7 @@ const HEAD: u8 = 2;
 const ENTRIES: u8 = 3;
 const SUCCESSION: u8 = 4;
 const HALT: u8 = 5;
+const FOLDER: u8 = 6;
 
 /// The key prefix of the state machine's rows within a table.
 pub(super) const APPLICATION: u8 = 0;
@@ -312,6 +314,18 @@ impl Storage {
             Some(bytes) => Ok(Halt::read(&mut Reader::new(bytes))?),
             None => Ok(None),
         }
+    }
+
+    /// Notes that the data folder has all that a replica has ever acknowledged.
+    pub(super) fn trust_folder(&self, batch: &mut Batch, slot: Slot) {
+        let identity = self.store.marker().identity();
+        batch.put(&self.meta, numbered(REPLICAS, slot, &[FOLDER]), identity.as_bytes());
+    }
+
+    /// Whether a replica trusts this data folder or another. `None` if it has noted none yet.
+    pub(super) fn trusts_folder(&self, slot: Slot) -> Result<Option<bool>, OpenError> {
+        let identity = self.store.marker().identity();
+        Ok(self.get(slot, FOLDER)?.map(|noted| *noted == *identity.as_bytes()))
     }
 
     pub(super) fn put_head(&self, batch: &mut Batch, slot: Slot, head: &Head) {

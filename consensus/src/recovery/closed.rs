@@ -18,7 +18,7 @@ use crate::{
     error::OpenError,
     simplex::proto::record::Record,
     storage::{
-        chain::{Chain, RESTORING, row},
+        chain::{Chain, FOLDER, RESTORING, row},
         log_name,
     },
 };
@@ -196,6 +196,10 @@ impl<'a> ClosedGroup<'a> {
         let store = self.node.store();
         let rows = store.keyspace("groups")?;
         anchor.write(&rows, &self.group, &mut batch);
+        if anchor.lineage(&self.group) != self.anchor.lineage(&self.group) {
+            // A new recovery gives up whatever a later copy of this folder may have had.
+            batch.remove(&rows, row(&self.group, FOLDER, &[]));
+        }
         Ok(store.commit(batch, Durability::Synced).await?)
     }
 

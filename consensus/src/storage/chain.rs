@@ -23,6 +23,7 @@
 //! | 16 | the checkpoint of a ticket that this member has accepted; it is never wiped |
 //! | 14 | empty: this validator has lost its disk, and joined again by the first ticket |
 //! | 15 | the keys of the members that a validator which decides alone hears before it votes |
+//! | 17 | the identity of the data folder that this member trusts (32), and its followers' keys |
 //! | 20, key | a [local row](crate::LocalRows) of the application |
 //! | 32, number (8), id (32) | a transaction that a mempool shares; it is never wiped |
 //!
@@ -40,6 +41,7 @@ use aether_core::{
 use aether_light::{Certificate, Finality, Genesis, GroupId, Handover, Header, Proof, StateRoot};
 use aether_store::{Batch, Durability, Keyspace, Position, Segments, Store};
 
+pub(crate) use self::checks::TrustedFolder;
 use super::{
     block_row::{BlockRow, FinalHeader},
     log_name,
@@ -74,6 +76,7 @@ const TIME: u8 = 13;
 pub(crate) const ANCHOR: u8 = 16;
 const REJOINED: u8 = 14;
 const COMPANIONS: u8 = 15;
+pub(crate) const FOLDER: u8 = 17;
 pub(crate) const LOCAL: u8 = 20;
 pub(crate) const SHARED: u8 = 32;
 

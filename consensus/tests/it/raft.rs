@@ -52,7 +52,7 @@ async fn reopen(mesh: &Mesh, index: usize, options: Options) -> RaftGroup<Counte
     RaftGroup::reopen(mesh.node(index), "counter", Counter, options).await.unwrap()
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         match entry.file_type().unwrap().is_dir() {
@@ -63,7 +63,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Stops a node, and waits until its data folder is closed.
-async fn stop(mesh: &mut Mesh, index: usize) {
+pub(crate) async fn stop(mesh: &mut Mesh, index: usize) {
     let closed = mesh.node(index).store().ending();
     mesh.stop(index).await;
     assert!(tokio::task::spawn_blocking(move || closed.wait(TIMEOUT)).await.unwrap());

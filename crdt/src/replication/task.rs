@@ -11,7 +11,6 @@ mod eraser;
 mod import;
 mod limits;
 mod list;
-mod marker;
 mod opening;
 mod partitions;
 mod peers;
@@ -492,7 +491,7 @@ impl Driver {
             left.extend(self.fail());
             return self.abort_removals(left, &error);
         }
-        self.saved_tips.on_synced();
+        self.saved_tips.on_synced(&self.store);
         for (space, generation) in changes.generations {
             self.handle(space, Input::Persisted { generation });
         }

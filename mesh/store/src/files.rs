@@ -18,10 +18,10 @@ use tempfile::TempDir;
 
 pub use self::atomic::AtomicFile;
 pub use self::system::{
-    FileExt, create_private, create_private_dir, free_space, hold_dir, is_file_name, is_held,
-    lock_dir, rename, sync_dir, write_parts_at,
+    FileExt, change_stamp, create_private, create_private_dir, free_space, hold_dir, is_file_name,
+    is_held, lock_dir, rename, sync_dir, write_parts_at,
 };
-pub(crate) use self::system::{is_replaced, last_hole, uncache};
+pub(crate) use self::system::{is_replaced, last_hole, number, uncache};
 
 /// The users that may read a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

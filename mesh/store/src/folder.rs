@@ -10,6 +10,7 @@
 //! | `logs/NAME.kept` | how far the log is [synced](crate::synced); shows that it has existed |
 //! | `logs/NAME.spare` | a [second copy](crate::Store::log_with_spare) of the log, for repairs |
 //! | `logs/NAME.segments/NUMBER` | the log's [segments](crate::Segments) |
+//! | `spaces-marker/` | the [marker](crate::marker), which tells the folder from its copies |
 //! | `strays/` | foreign files found among the engine's |
 //! | `CLOSED` | the [inventory](crate::inventory), from a clean shutdown until the next open |
 

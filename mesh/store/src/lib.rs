@@ -15,6 +15,7 @@
 //! - [`Segments`]: a log's earlier files, for large records that rows refer to.
 //! - [`Store::erase`]: takes removed rows out of all files.
 //! - [`Cut`]: everything at one moment, for backups.
+//! - [`Marker`]: whether the folder is the one that the last run wrote, or may be an old copy.
 //! - [`DamagedStore`]: recovery of data from a corrupted data folder.
 //! - [`Faults`]: failed syncs, torn writes, lost tails, full disks and flipped bits, for tests.
 //! - [`files`]: portable private files and atomic writes, for use outside a store.
@@ -88,6 +89,7 @@ mod inventory;
 mod journal;
 mod log;
 mod low_priority;
+mod marker;
 mod queue;
 mod read;
 mod recovery;
@@ -108,6 +110,7 @@ pub use erasure::EraseError;
 pub use faults::Faults;
 pub use folder::OpenError;
 pub use log::{Log, LogError, MAX_RECORD, Opened};
+pub use marker::Marker;
 pub use read::{Keyspace, ReadError, Scan, Slice, Snapshot};
 pub use recovery::{CopyError, CopyStats, DamagedStore};
 pub use salvage::Salvage;

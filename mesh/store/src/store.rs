@@ -11,8 +11,8 @@ use std::{
 };
 
 use crate::{
-    Batch, CloseWaiter, CommitError, Durability, Faults, Keyspace, Log, LogError, OpenError,
-    Opened, Snapshot, Stats, Ticket, Usage,
+    Batch, CloseWaiter, CommitError, Durability, Faults, Keyspace, Log, LogError, Marker,
+    OpenError, Opened, Snapshot, Stats, Ticket, Usage,
     cut::DeferringWriters,
     dedicated_log::DedicatedLog,
     engine,
@@ -372,6 +372,11 @@ impl Store {
     /// Returns the path of the data folder.
     pub fn path(&self) -> &Path {
         self.inner.shared.folder.path()
+    }
+
+    /// Returns what tells this folder from its copies.
+    pub fn marker(&self) -> &Marker {
+        &self.inner.shared.marker
     }
 
     /// Returns the number of unreadable bytes that the engine truncated from its journals when the

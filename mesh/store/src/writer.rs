@@ -12,7 +12,7 @@ use std::{
 };
 
 use crate::{
-    Batch, Faults,
+    Batch, Faults, Marker,
     batch::{Change, sort_and_dedup},
     compaction,
     folder::Folder,
@@ -135,6 +135,7 @@ pub(crate) struct Shared {
     disk: Mutex<Disk>,
     progress: Mutex<Progress>,
     pub(crate) db: fjall::Database,
+    pub(crate) marker: Marker,
     pub(crate) folder: Folder,
     poison: OnceLock<Arc<WriteError>>,
     /// The first keyspace in which a read has met damage.
@@ -179,7 +180,9 @@ impl Shared {
         folder: Folder,
         settings: Settings,
     ) -> Self {
+        let marker = if settings.temporary { Marker::without_file } else { Marker::open };
         Self {
+            marker: marker(folder.path()),
             views: Views::new(&db),
             disk: Mutex::default(),
             progress: Mutex::new(progress),
@@ -274,7 +277,7 @@ impl Shared {
         // The watchdog may have failed this group in the meantime.
         self.check_poison()?;
         self.views.publish(&self.db);
-        self.count([group.batches.len() as u64, 1, written]);
+        self.on_written(group, written);
         Ok(())
     }
 
@@ -289,8 +292,12 @@ impl Shared {
         indices.into_iter().map(|index| disk.keyspaces[index].1.clone()).collect()
     }
 
-    fn count(&self, more: [u64; 3]) {
-        for (count, more) in self.counts.iter().zip(more) {
+    /// Notes a group that took this many syncs, before it is acknowledged.
+    fn on_written(&self, group: &Group, syncs: u64) {
+        if syncs > 0 {
+            self.marker.on_synced();
+        }
+        for (count, more) in self.counts.iter().zip([group.batches.len() as u64, 1, syncs]) {
             count.fetch_add(more, Relaxed);
         }
     }
@@ -312,7 +319,7 @@ impl Shared {
         };
         let synced = write().map_err(|error| self.fail(error))?;
         self.check_poison()?;
-        self.count([group.batches.len() as u64, 1, synced.into()]);
+        self.on_written(group, synced.into());
         Ok(())
     }
 

@@ -281,7 +281,7 @@ pub const fn replica_state(state: MemberState) -> ReplicaState {
     match state {
         MemberState::Current => ReplicaState::Current,
         MemberState::Behind => ReplicaState::Behind,
-        MemberState::NoLeader => ReplicaState::NoLeader,
+        MemberState::NoLeader | MemberState::AwaitsMembers => ReplicaState::NoLeader,
         MemberState::DiskFull => ReplicaState::DiskFull,
         MemberState::Stopped => ReplicaState::Stopped,
         MemberState::NoCopy => ReplicaState::NoCopy,

@@ -8,7 +8,10 @@
 //!
 //! A new group, and one whose members were all restored, has nobody to ask. There the member looks
 //! for a later history first, and is admitted if there is none. So does a validator that decides
-//! alone, at each start, since its memory may be an old copy.
+//! alone, at each start, since a snapshot of its disk may have been rolled back.
+//!
+//! A validator on a copy of its data folder may have forgotten final blocks. Unless validators with
+//! memory vouch for it, it waits for every member that it remembers, however long they are silent.
 
 use std::time::Duration;
 
@@ -32,6 +35,8 @@ pub enum Origin {
     AllRestored,
     /// It decides alone, and other members may have blocks that its copy lacks.
     Reopened,
+    /// Its data folder is a copy, which may be old.
+    Copied,
 }
 
 /// The decision to admit a member without memory.
@@ -54,6 +59,12 @@ impl Admission {
     /// Starts to wait for the members that a [reopened](Origin::Reopened) validator remembers.
     pub const fn reopened(now: Time, members: Vec<PublicKey>) -> Self {
         Self { origin: Origin::Reopened, found: None, remembered: members, level: (0, now) }
+    }
+
+    /// Starts to wait for the members that a validator on a [copy](Origin::Copied) remembers.
+    #[cfg(any(feature = "net", test))]
+    pub(crate) const fn copied(now: Time, members: Vec<PublicKey>) -> Self {
+        Self { origin: Origin::Copied, found: None, remembered: members, level: (0, now) }
     }
 
     /// Returns the members that are waited for, whether a search finds them or not.
@@ -104,6 +115,8 @@ impl Admission {
             .chain(older.map(|(key, _)| *key))
             .collect();
         let is_vouched_by = |set: &Validators| stake(set, &witnesses) > set.faulty();
+        // A copy may be from the start of an epoch that its electors have not followed since.
+        let electors = electors.filter(|_| self.origin != Origin::Copied);
         is_vouched_by(&peers.validators)
             || (!is_behind && electors.is_some_and(is_vouched_by))
             || (!is_behind && self.has_newest_history(now, own, peers))
@@ -126,6 +139,9 @@ impl Admission {
             Origin::Founded => own.height == 0 && is_settled,
             Origin::AllRestored => all_validators && is_settled,
             Origin::Reopened => is_settled,
+            Origin::Copied => {
+                all_validators && self.remembered.iter().all(has_no_more) && is_settled
+            }
             Origin::Joined => false,
         }
     }

@@ -234,6 +234,29 @@ fn a_reopened_validator_hears_its_followers_but_neither_silence_nor_a_claim_hold
 }
 
 #[test]
+fn a_validator_on_a_copy_takes_no_silence_for_consent() {
+    let on_copy = |height| Report { has_memory: false, ..sound(height) };
+    for (validators, reports, expected) in [
+        (1, &[sound(10), sound(3), sound(10)][..], true),
+        (1, &[sound(10), sound(10)], false),
+        (1, &[sound(10), sound(10), sound(11)], false),
+        (4, &[sound(10), sound(10)], true),
+        (4, &[sound(10), on_copy(10)], false),
+        (4, &[on_copy(10), on_copy(10), on_copy(9)], true),
+        (5, &[on_copy(10), on_copy(10), on_copy(10)], false),
+    ] {
+        let peers = among(validators, reports);
+        let electors = self::validators([1]);
+        let mut admission = Admission::copied(HOUR, vec![key(3)]);
+        admission.on_searched(Vec::new());
+        for now in [HOUR, HOUR + Duration::from_secs(7)] {
+            let is_due = admission.is_due(now, &sound(10), false, Some(&electors), &peers);
+            assert_eq!(is_due, expected, "{validators} validators, {reports:?}");
+        }
+    }
+}
+
+#[test]
 fn a_validator_that_has_halted_on_a_fork_disputes_nothing() {
     let forked = Report { block: hash(9), activity: Activity::Halted(Halt::Fork), ..sound(9) };
     assert!(!among(2, &[forked]).is_disputed());

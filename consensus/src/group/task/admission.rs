@@ -1,5 +1,7 @@
 //! Letting a member without memory vote, when [`Admission`] or the operator says so.
 
+use std::collections::BTreeSet;
+
 use aether_core::Time;
 use aether_light::GroupId;
 use aether_mesh::Node;
@@ -10,7 +12,7 @@ use crate::{
     comparison::proto::{Admission, Origin},
     error::{OpenError, SubmitError},
     founding::handle::Memberships,
-    simplex::proto::record::LogState,
+    simplex::proto::{record::LogState, replica::Config},
     storage::chain::Chain,
 };
 
@@ -24,21 +26,35 @@ pub(super) async fn has_joined_late(node: &Node, group: GroupId) -> bool {
     list.iter().any(|listed| listed.id() == *group.as_hash() && listed.founding.is_none())
 }
 
-/// Returns what a member waits for before it votes. `may_be_old` says that no other validator's
-/// permission would reveal an old copy of its data.
-pub(super) fn at_start(
-    node: &Node,
+/// Returns what a member waits for before it votes, if it has no memory.
+pub(super) fn without_memory(
     log: &LogState,
     chain: &Chain,
     has_joined_late: bool,
-    may_be_old: bool,
 ) -> Result<Option<Admission>, OpenError> {
-    if let Some(origin) = origin(log, chain.height(), has_joined_late || chain.has_rejoined()?) {
-        return Ok(Some(Admission::new(Time::ZERO, origin)));
+    let origin = origin(log, chain.height(), has_joined_late || chain.has_rejoined()?);
+    Ok(origin.map(|origin| Admission::new(Time::ZERO, origin)))
+}
+
+/// Returns what a validator waits for before it votes, if its memory may be an old copy.
+pub(super) fn in_doubt(
+    node: &Node,
+    config: &Config,
+    chain: &Chain,
+    is_anchored: bool,
+) -> Result<Option<Admission>, OpenError> {
+    if let Some(original) = chain.noted_folder()?
+        && original.identity != node.store().marker().identity()
+        && config.me.is_some()
+        && (config.validators.len() > 1 || !original.followers.is_empty())
+    {
+        tracing::warn!("the data folder is a copy, and may be old: hearing the members first");
+        return Ok(Some(Admission::copied(Time::ZERO, Vec::from_iter(original.followers))));
     }
     let companions = Vec::from_iter(chain.noted_companions()?);
     let expects_others = !companions.is_empty() || !node.config().seeds.is_empty();
-    Ok((may_be_old && expects_others).then(|| Admission::reopened(Time::ZERO, companions)))
+    let waits = is_anchored && config.decides_alone() && expects_others;
+    Ok(waits.then(|| Admission::reopened(Time::ZERO, companions)))
 }
 
 /// Returns why a member with this log has no memory, or `None` if it has.
@@ -68,7 +84,8 @@ impl Driver {
         let now = self.clock.now();
         let is_just_recovered = !is_behind && self.is_just_recovered();
         let is_due = |admission: &mut Admission| {
-            admission.is_due(now, &own, is_behind, electors, &self.comparison) || is_just_recovered
+            admission.is_due(now, &own, is_behind, electors, &self.comparison)
+                || (is_just_recovered && admission.origin() != Origin::Copied)
         };
         let was_unadmitted = self.is_unadmitted();
         if self.admission.take_if(is_due).is_some() {
@@ -96,6 +113,8 @@ impl Driver {
         }
         if was_waiting {
             self.admission = None;
+            // The operator has given up the followers that are away.
+            self.trust_folder(BTreeSet::new());
             self.simplex.admit(self.clock.now());
         }
         self.drain_outputs();

@@ -155,8 +155,10 @@ impl Driver {
         let config = epoch_config(group, execution.elections(), &key.public(), &options);
         let memory = LogState::replay_after((config.epoch, chain.newest().0.view), records);
         let is_anchored = chain.height() >= anchor.height;
-        let may_be_old = is_anchored && config.decides_alone();
-        let admission = admission::at_start(node, &memory, &chain, has_joined_late, may_be_old)?;
+        let admission = match admission::without_memory(&memory, &chain, has_joined_late)? {
+            None => admission::in_doubt(node, &config, &chain, is_anchored)?,
+            waiting => waiting,
+        };
         targets.send_replace(first_targets(&config, &anchor, admission.as_ref()));
         let only_follows = admission.is_some() || !is_anchored;
         let create = if only_follows { Simplex::unadmitted } else { Simplex::new };
@@ -168,7 +170,7 @@ impl Driver {
             simplex: create(config.clone(), Signer(key), memory, chain.newest(), random_nonce()),
             writer: ChainWriter::new(chain.height()),
             timekeeper: Timekeeper::new(chain.noted_time()?),
-            companions: Companions::new(chain.noted_companions()?),
+            companions: Companions::load(&chain)?,
             execution,
             chain,
             pool: Pool::new(random_nonce(), options.max_waiting, metrics.finality.clone()),

@@ -230,6 +230,7 @@ impl Host {
     fn add(&mut self, group: Invitation) -> Slot {
         let (slot, head) = (random_number(), Head { table: random_number(), ..Head::default() });
         self.io.storage.put_head(&mut self.io.batch, slot, &head);
+        self.io.storage.trust_folder(&mut self.io.batch, slot);
         self.put_group(slot, group);
         slot
     }
@@ -240,6 +241,7 @@ impl Host {
     }
 
     fn found(&mut self, slot: Slot, mut stored: Stored, voters: u8) {
+        self.io.storage.trust_folder(&mut self.io.batch, slot);
         for write in stored.found(self.replica_id(slot), voters) {
             self.io.journal.write(slot, write);
         }

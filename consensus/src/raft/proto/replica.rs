@@ -3,6 +3,8 @@
 mod conflicts;
 mod early_commit;
 mod election;
+#[cfg(any(feature = "net", test))]
+mod old_copy;
 mod persistence;
 mod reads;
 mod reconfiguration;
@@ -45,6 +47,8 @@ pub struct Raft {
     answered_reads: VecDeque<(u64, u64)>,
     /// A leader that lacks a committed entry. Once it is set, all input is ignored.
     contradicted_by: Option<PublicKey>,
+    /// The nodes to hear before this replica votes, because its disk may be an old copy.
+    awaited: BTreeSet<PublicKey>,
     now: Time,
     wall: u64,
     /// The time of the next heartbeat if this replica is the leader, and of the next election
@@ -104,6 +108,7 @@ impl Raft {
             leader_synced: LogId::default(),
             answered_reads: VecDeque::new(),
             contradicted_by: None,
+            awaited: BTreeSet::new(),
             log,
             state: State::Follower { leader: None },
             now,
@@ -121,22 +126,6 @@ impl Raft {
 
     pub(crate) fn is_only_voter(&self) -> bool {
         self.log.membership().has_quorum(|id| *id == self.me)
-    }
-
-    /// Makes the only voter wait an election timeout after a restart, if its group has learners or
-    /// is meant to grow, or if its node has seeds. Its disk may be an old copy, which other members
-    /// can show meanwhile. Returns whether it waits.
-    #[cfg(any(feature = "net", test))]
-    pub(crate) fn await_witnesses(&mut self, has_seeds: bool) -> bool {
-        let last = self.log.entry(self.log.last().index);
-        let is_new = last.is_some_and(|entry| matches!(entry.payload, Payload::Membership(_)));
-        let may_have_grown = (has_seeds || self.log.membership().target > 1) && !is_new;
-        let has_learners = !self.log.membership().learners.is_empty();
-        let waits = self.is_only_voter() && (has_learners || may_have_grown);
-        if waits {
-            self.reset_election_timer();
-        }
-        waits
     }
 
     #[cfg(feature = "net")]
@@ -242,6 +231,7 @@ impl Raft {
                 self.answered_reads.clear();
                 self.step_down();
             }
+            Body::PreVote { .. } | Body::Vote { .. } if !self.awaited.is_empty() => {}
             Body::PreVote { last } => self.on_pre_vote(from, last),
             Body::PreVoteGranted => self.on_pre_vote_granted(from),
             Body::Vote { last, .. } => self.on_vote(from, last),

@@ -24,10 +24,13 @@ pub struct Vitals {
     pub(crate) halt: Option<Halt>,
     /// The milliseconds of a jump of the clocks that the replica doesn't follow, or 0.
     pub(crate) jump: u64,
+    /// Whether the replica runs on a copy of its data folder, and waits to hear all members.
+    pub(crate) awaits_members: bool,
 }
 
 impl Vitals {
-    /// Encodes the fields in order: numbers in eight bytes, and the keys after their count.
+    /// Encodes the fields in order: numbers in eight bytes, and the keys after their count. The
+    /// final flag is a byte if it is set, and otherwise absent.
     pub fn write(&self, writer: &mut Writer) {
         self.digest.write(writer);
         writer.u64(self.wall).u64(self.skew.cast_unsigned()).u64(self.ahead);
@@ -35,6 +38,9 @@ impl Vitals {
         self.unreachable.iter().for_each(|key| _ = writer.array(key.as_bytes()));
         Halt::write(self.halt, writer);
         writer.u64(self.jump);
+        if self.awaits_members {
+            writer.u8(1);
+        }
     }
 
     /// Decodes vitals. Allocates in proportion to the input.
@@ -49,6 +55,7 @@ impl Vitals {
                 .collect::<Result<_, _>>()?,
             halt: Halt::read(reader)?,
             jump: reader.u64()?,
+            awaits_members: reader.u8().is_ok(),
         })
     }
 }

@@ -12,7 +12,7 @@ use crate::{
         concerns::{self, Concern},
         inquiry::Finding,
         links::Links,
-        proto::{Body, Message, Vitals},
+        proto::{Body, Message, ReplicaId, Vitals},
     },
 };
 
@@ -44,6 +44,7 @@ impl Replica {
             unreachable: silent.map(|(node, _)| *node).collect(),
             halt: self.halt,
             jump: self.reading.jump,
+            awaits_members: !self.raft.awaited().is_empty(),
         }
     }
 
@@ -127,6 +128,24 @@ impl Replica {
         let is_waiting = self.was_alone && self.raft.leader().is_none();
         if let Some(report) = finding.report().filter(|_| is_waiting || self.may_be_outgrown()) {
             self.send(links, report.replica, Message { term: 0, body: Body::Stale });
+        }
+    }
+
+    /// Opens links to the members that a replica on a copy waits for. A member counts as heard once
+    /// its greeting has shown no lost writes.
+    pub(super) fn hear_awaited_members(&mut self, links: &mut Links) {
+        self.raft.on_heard(|node| links.is_greeted(node));
+        for &node in self.raft.awaited() {
+            let message = Message { term: 0, body: Body::Stale };
+            self.send(links, ReplicaId { node, incarnation: 0 }, message);
+        }
+    }
+
+    /// Notes the data folder as trusted, once the replica waits for nobody.
+    pub(super) fn note_folder(&mut self, io: &mut Io) {
+        if !self.is_folder_noted && self.raft.awaited().is_empty() {
+            self.is_folder_noted = true;
+            io.storage.trust_folder(&mut io.batch, self.slot);
         }
     }
 

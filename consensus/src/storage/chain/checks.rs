@@ -7,10 +7,27 @@ use aether_light::{Finality, Genesis, GroupId, Handover, Header, StateRoot};
 use aether_store::{Batch, Position, Store};
 
 use super::{
-    BASE, BLOCKS, COMPANIONS, Chain, HALT, HANDOVERS, LOCAL, REJOINED, StoredBlock, TIME,
+    BASE, BLOCKS, COMPANIONS, Chain, FOLDER, HALT, HANDOVERS, LOCAL, REJOINED, StoredBlock, TIME,
     first_tip, remove_rows, row, tip_of,
 };
 use crate::{comparison::proto::Halt, error::OpenError, storage::block_row::BlockRow};
+
+/// The data folder in which a member knows that it has forgotten nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TrustedFolder {
+    /// See [`Marker::identity`](aether_store::Marker::identity).
+    pub(crate) identity: Hash,
+    /// The followers that a validator on a copy of that folder waits for.
+    pub(crate) followers: BTreeSet<PublicKey>,
+}
+
+fn read_keys(bytes: &[u8]) -> BTreeSet<PublicKey> {
+    bytes.as_chunks().0.iter().copied().map(PublicKey::from_bytes).collect()
+}
+
+fn write_keys(keys: &BTreeSet<PublicKey>) -> Vec<u8> {
+    keys.iter().flat_map(|key| *key.as_bytes()).collect()
+}
 
 impl Chain {
     /// Returns the halt that this member remembers.
@@ -47,15 +64,31 @@ impl Chain {
     /// Returns the members that were linked to this validator while it decided alone.
     pub(crate) fn noted_companions(&self) -> Result<BTreeSet<PublicKey>, OpenError> {
         let value = self.rows.get(&row(&self.group, COMPANIONS, &[]))?;
-        let (keys, _) = value.as_deref().unwrap_or_default().as_chunks();
-        Ok(keys.iter().copied().map(PublicKey::from_bytes).collect())
+        Ok(read_keys(value.as_deref().unwrap_or_default()))
     }
 
     /// Returns a batch that notes [these members](Self::noted_companions).
     pub(crate) fn note_companions(&self, keys: &BTreeSet<PublicKey>) -> Batch {
-        let value: Vec<u8> = keys.iter().flat_map(|key| *key.as_bytes()).collect();
         let mut batch = Batch::new();
-        batch.put(&self.rows, row(&self.group, COMPANIONS, &[]), &value);
+        batch.put(&self.rows, row(&self.group, COMPANIONS, &[]), &write_keys(keys));
+        batch
+    }
+
+    /// Returns the data folder that this member trusts, unless it has noted none yet.
+    pub(crate) fn noted_folder(&self) -> Result<Option<TrustedFolder>, OpenError> {
+        let value = self.rows.get(&row(&self.group, FOLDER, &[]))?;
+        let parts = value.as_deref().and_then(<[u8]>::split_first_chunk);
+        Ok(parts.map(|(identity, keys)| TrustedFolder {
+            identity: Hash::from_bytes(*identity),
+            followers: read_keys(keys),
+        }))
+    }
+
+    /// Returns a batch that notes the trusted data folder.
+    pub(crate) fn note_folder(&self, folder: &TrustedFolder) -> Batch {
+        let value = [&folder.identity.as_bytes()[..], &write_keys(&folder.followers)].concat();
+        let mut batch = Batch::new();
+        batch.put(&self.rows, row(&self.group, FOLDER, &[]), &value);
         batch
     }
 

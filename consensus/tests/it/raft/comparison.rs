@@ -130,7 +130,7 @@ async fn a_founder_that_went_on_from_an_old_copy_serves_nothing_once_it_meets_th
     assert_eq!(bias(&others[0]).await.unwrap(), Some(0));
 }
 
-/// Has a lone voter go on from a copy of its disk, while its learner, which has more, is away.
+/// Has a lone voter go on from a snapshot of its disk, while its learner, which has more, is away.
 async fn fork_from_a_learner(name: &'static str, copy_knows_learner: bool) {
     let mut mesh = Mesh::new(name, 2).await;
     let voter = RaftGroup::found(mesh.node(0), "counter", 1, Counter, options()).await.unwrap();
@@ -146,8 +146,14 @@ async fn fork_from_a_learner(name: &'static str, copy_knows_learner: bool) {
     drop((voter, learner));
     stop(&mut mesh, 1).await;
     stop(&mut mesh, 0).await;
+    // A snapshot keeps the marker's file, which no copy does.
+    let marker = path.join("spaces-marker");
+    let kept = path.with_file_name("marker");
+    fs::rename(&marker, &kept).unwrap();
     fs::remove_dir_all(&path).unwrap();
     copy(copies[usize::from(copy_knows_learner)].path(), &path);
+    fs::remove_dir_all(&marker).unwrap();
+    fs::rename(kept, marker).unwrap();
 
     mesh.start(0).await;
     let voter = reopen(&mesh, 0, options()).await;

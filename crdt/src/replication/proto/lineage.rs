@@ -2,13 +2,12 @@
 //!
 //! A feed may go on only if the store holds every entry of it that ever left the node. Entries are
 //! synced before they are sent, so a crash alone never ends a feed. A store that went back in time
-//! does, and only something outside the store can show that: the *marker*, a file that is renamed
-//! after each commit of local entries, before they are sent.
+//! does, and only something outside its rows can show that: the store's *marker*. The marker counts
+//! each commit of local entries, before they are sent.
 //!
 //! # Rules
 //!
-//! 1. **Same file.** The store records the identity of the marker's file, which no copy has. A copy
-//!    that is restored in place has an older name for the file, so it creates another file too.
+//! 1. **Same folder.** The rows record the marker's identity, which no copy of the folder has.
 //! 2. **Not behind.** The store has at least the commits that the marker counts. It has more if the
 //!    node crashed before the rename, or the rename didn't reach the disk.
 //! 3. **Reboots.** A snapshot of a running machine's disk passes both checks, and looks exactly
@@ -24,14 +23,11 @@ use aether_core::{
 /// How often rule 3 ends the feeds of one data folder.
 pub(crate) const MAX_DOUBTS: u16 = 256;
 
-/// The state of a marker.
+/// The state of a store's marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// A random number, drawn when the marker was created.
-    pub(crate) id: u64,
-    /// A hash of the file's identity.
-    pub(crate) file: Hash,
-    /// The number of commits with local entries since then.
+    pub(crate) identity: Hash,
+    /// The number of commits with local entries.
     pub(crate) commits: u64,
 }
 
@@ -40,11 +36,14 @@ pub(crate) struct Mark {
 /// | bytes | field |
 /// |---|---|
 /// | 1 | version: 1 |
-/// | 8, 32, 8 | the mark: id, file, commits |
+/// | 8 | generation |
+/// | 32, 8 | the mark: identity, commits |
 /// | 2 | doubts |
 /// | 0 or 32 | boot |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lineage {
+    /// A random number, drawn whenever the feeds have ended. Saved tips carry it.
+    pub(crate) generation: u64,
     pub(crate) mark: Mark,
     /// How often rule 3 has ended the feeds.
     pub(crate) doubts: u16,
@@ -57,21 +56,19 @@ pub(crate) struct Lineage {
 pub(crate) enum Start {
     /// They go on.
     Continue(Lineage),
-    /// They end. The next write creates a marker, and a lineage with these doubts.
+    /// They end. The next write creates a lineage with these doubts.
     Anew { doubts: u16 },
 }
 
 impl Start {
     /// Applies the rules of the [module](self).
-    pub(crate) fn decide(stored: Option<Lineage>, found: Option<Mark>, boot: Option<Hash>) -> Self {
+    pub(crate) fn decide(stored: Option<Lineage>, found: Mark, boot: Option<Hash>) -> Self {
         let Some(stored) = stored else { return Self::Anew { doubts: 0 } };
         let Lineage { mark, doubts, .. } = stored;
-        // First, so that it counts even if a run replaced the marker and crashed before its commit.
         if stored.boot.is_some() && stored.boot != boot && doubts < MAX_DOUBTS {
             return Self::Anew { doubts: doubts + 1 };
         }
-        let same = found.filter(|found| found.id == mark.id && found.file == mark.file);
-        if same.is_none_or(|found| found.commits > mark.commits) {
+        if found.identity != mark.identity || found.commits > mark.commits {
             return Self::Anew { doubts };
         }
         Self::Continue(stored)
@@ -87,7 +84,7 @@ impl Lineage {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
-        writer.u8(1).u64(self.mark.id).array(self.mark.file.as_bytes());
+        writer.u8(1).u64(self.generation).array(self.mark.identity.as_bytes());
         writer.u64(self.mark.commits).u16(self.doubts);
         if let Some(boot) = &self.boot {
             writer.array(boot.as_bytes());
@@ -97,17 +94,15 @@ impl Lineage {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes.strip_prefix(&[1])?);
-        let mark = Mark {
-            id: reader.u64().ok()?,
-            file: Hash::from_bytes(reader.array().ok()?),
-            commits: reader.u64().ok()?,
-        };
+        let generation = reader.u64().ok()?;
+        let identity = Hash::from_bytes(reader.array().ok()?);
+        let mark = Mark { identity, commits: reader.u64().ok()? };
         let doubts = reader.u16().ok()?;
         let boot = match reader.rest() {
             [] => None,
             rest => Some(Hash::from_bytes(rest.try_into().ok()?)),
         };
-        Some(Self { mark, doubts, boot })
+        Some(Self { generation, mark, doubts, boot })
     }
 }
 
@@ -117,27 +112,24 @@ mod tests {
 
     const ONE: Hash = Hash::from_bytes([1; 32]);
     const OTHER: Hash = Hash::from_bytes([2; 32]);
-    const MARK: Mark = Mark { id: 7, file: ONE, commits: 5 };
-    const STORED: Lineage = Lineage { mark: MARK, doubts: 3, boot: Some(ONE) };
+    const MARK: Mark = Mark { identity: ONE, commits: 5 };
+    const STORED: Lineage = Lineage { generation: 7, mark: MARK, doubts: 3, boot: Some(ONE) };
 
     #[test]
     fn feeds_go_on_only_with_the_same_marker_and_all_its_commits() {
         let decide = |found| Start::decide(Some(STORED), found, STORED.boot);
         for commits in 0..=5 {
-            assert_eq!(decide(Some(Mark { commits, ..MARK })), Start::Continue(STORED));
+            assert_eq!(decide(Mark { commits, ..MARK }), Start::Continue(STORED));
         }
-        for other in
-            [Mark { commits: 6, ..MARK }, Mark { id: 8, ..MARK }, Mark { file: OTHER, ..MARK }]
-        {
-            assert_eq!(decide(Some(other)), Start::Anew { doubts: 3 });
+        for other in [Mark { commits: 6, ..MARK }, Mark { identity: OTHER, ..MARK }] {
+            assert_eq!(decide(other), Start::Anew { doubts: 3 });
         }
-        assert_eq!(decide(None), Start::Anew { doubts: 3 });
-        assert_eq!(Start::decide(None, Some(MARK), None), Start::Anew { doubts: 0 });
+        assert_eq!(Start::decide(None, MARK, None), Start::Anew { doubts: 0 });
     }
 
     #[test]
     fn a_reboot_after_a_crash_ends_feeds_a_bounded_number_of_times() {
-        let decide = |stored| Start::decide(Some(stored), Some(MARK), Some(OTHER));
+        let decide = |stored| Start::decide(Some(stored), MARK, Some(OTHER));
         assert_eq!(decide(STORED), Start::Anew { doubts: 4 });
         for stored in [Lineage { boot: None, ..STORED }, Lineage { doubts: MAX_DOUBTS, ..STORED }] {
             assert_eq!(decide(stored), Start::Continue(stored));

@@ -2,7 +2,7 @@
 //!
 //! | space number | row | value |
 //! |---|---|---|
-//! | the space's | 255, author (32) | the marker's id (8), the author's last entry (80) |
+//! | the space's | 255, author (32) | the lineage's generation (8), the author's last entry (80) |
 //! | 2³² - 1 | 255 | the [`Lineage`] |
 //!
 //! Earlier releases ignore these rows, and save tips in a log at a clean shutdown. That log is
@@ -14,25 +14,22 @@ use std::{
 };
 
 use aether_core::{
-    Hash, PublicKey,
+    Domain, Hash, PublicKey,
     wire::{Reader, Writer},
 };
-use aether_store::{Batch, Durability, Log, Store};
+use aether_store::{Batch, Durability, Log, Store, files};
 
-use super::{
-    Commit, Driver, Keyspaces, SpaceStore, StartError,
-    marker::{self, Marker},
-    opening::seed,
-};
+use super::{Commit, Driver, Keyspaces, SpaceStore, StartError, opening::seed};
 use crate::{
     log::proto::{
         id::{EntryId, FeedId, SpaceId},
         rows::Base as _,
     },
-    replication::proto::lineage::{Lineage, Start},
+    replication::proto::lineage::{Lineage, Mark, Start},
 };
 
 const ROW: u8 = 255;
+const BOOT: Domain = Domain::new("aether 2026-12 marker identity v1");
 /// The log and the marker of earlier releases.
 pub(super) const OLD_LOG: &str = "space-ends";
 pub(super) const OLD_MARKER: &str = "spaces-ended";
@@ -45,7 +42,6 @@ pub(super) struct SavedTips {
     /// The rows that belong to no space.
     rows: SpaceStore,
     state: Start,
-    marker: Option<Marker>,
     boot: Option<Hash>,
     /// The log of an earlier release, until it is taken over.
     old_log: Option<Log>,
@@ -53,7 +49,6 @@ pub(super) struct SavedTips {
     ended: BTreeSet<FeedId>,
     /// Spaces whose saved tips no marker vouches for, until they are opened.
     pub(super) restored: BTreeSet<SpaceId>,
-    has_warned: bool,
 }
 
 impl SavedTips {
@@ -64,27 +59,18 @@ impl SavedTips {
         let rows = SpaceStore::new(keyspaces.clone(), u32::MAX);
         // An unreadable row only ends the feeds.
         let stored = rows.get(&[ROW]).ok().flatten().and_then(|row| Lineage::decode(&row));
-        let marker = Marker::find(store.path());
-        let boot = marker::boot();
-        let state = Start::decide(stored, marker.as_ref().map(|marker| marker.mark), boot);
+        let boot = boot();
+        let state = Start::decide(stored, mark(store), boot);
         if stored.is_some() && matches!(state, Start::Anew { .. }) {
             tracing::info!(
                 "the data folder may be a restored copy: writes to spaces begin new feeds"
             );
         }
         let old_log = (!records.is_empty()).then_some(log);
-        let mut saved = Self {
-            rows,
-            state,
-            marker,
-            boot,
-            old_log,
-            ended: BTreeSet::new(),
-            restored: BTreeSet::new(),
-            has_warned: false,
-        };
+        let mut saved =
+            Self { rows, state, boot, old_log, ended: BTreeSet::new(), restored: BTreeSet::new() };
         // The last run may have crashed between a commit and the rename.
-        saved.on_synced();
+        saved.on_synced(store);
         if let Start::Continue(lineage) = saved.state
             && lineage.boot != boot
         {
@@ -98,51 +84,46 @@ impl SavedTips {
     }
 
     /// Advances the marker. Must be called after each commit, before any of its entries is sent.
-    pub(super) fn on_synced(&mut self) {
-        if let (Start::Continue(lineage), Some(marker)) = (self.state, &mut self.marker)
-            && let Err(error) = marker.advance(lineage.mark.commits)
-        {
-            self.state = Start::Anew { doubts: lineage.doubts };
-            self.warn(&error);
+    pub(super) fn on_synced(&self, store: &Store) {
+        if let Start::Continue(lineage) = self.state {
+            store.marker().set_count(lineage.mark.commits);
         }
     }
 
-    /// Adds the next lineage to a batch, with a new marker if need be. Returns the marker's id.
-    fn count_commit(&mut self, store: &Store, batch: &mut Batch) -> Option<u64> {
+    /// Adds the next lineage to a batch, and returns its generation.
+    fn count_commit(&mut self, store: &Store, batch: &mut Batch) -> u64 {
         let mut lineage = match self.state {
             Start::Continue(lineage) => lineage,
             Start::Anew { doubts } => {
-                let id = u64::from_be_bytes(*seed().first_chunk()?);
-                let marker = Marker::create(store.path(), id).inspect_err(|error| self.warn(error));
-                Lineage { mark: self.marker.insert(marker.ok()?).mark, doubts, boot: None }
+                let generation = u64::from_be_bytes(*seed().first_chunk().expect("32 bytes"));
+                Lineage { generation, mark: mark(store), doubts, boot: None }
             }
         };
         lineage.count_commit(self.boot);
         self.put(lineage, batch);
-        Some(lineage.mark.id)
+        lineage.generation
     }
 
     fn put(&mut self, lineage: Lineage, batch: &mut Batch) {
         self.state = Start::Continue(lineage);
         self.rows.write(&[(vec![ROW], Some(lineage.encode()))].into(), batch);
     }
+}
 
-    fn warn(&mut self, error: &std::io::Error) {
-        if !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(
-                %error,
-                "failed to write {} in the store's folder: a restart may begin new feeds",
-                marker::FOLDER
-            );
-        }
-    }
+fn mark(store: &Store) -> Mark {
+    Mark { identity: store.marker().identity(), commits: store.marker().count() }
+}
+
+/// Returns a name for the machine's current boot. Only Linux has one.
+pub(super) fn boot() -> Option<Hash> {
+    fs::read("/proc/sys/kernel/random/boot_id").ok().map(|id| BOOT.hash(&id))
 }
 
 impl Driver {
     /// Reads the saved tips of a space, if its feeds go on.
     pub(super) fn load_tips(&mut self, space: SpaceId, number: u32) {
-        let marker = match self.saved_tips.state {
-            Start::Continue(lineage) => Some(lineage.mark.id.to_be_bytes()),
+        let generation = match self.saved_tips.state {
+            Start::Continue(lineage) => Some(lineage.generation.to_be_bytes()),
             Start::Anew { .. } => None,
         };
         let rows = SpaceStore::new(self.keyspaces.clone(), number);
@@ -150,7 +131,7 @@ impl Driver {
         let mut goes_on = false;
         for (_, value) in rows.scan(&[ROW], None).map_while(Result::ok) {
             has_written = true;
-            if let Some(tip) = marker.and_then(|id| value.strip_prefix(&id))
+            if let Some(tip) = generation.and_then(|prefix| value.strip_prefix(&prefix))
                 && let Ok(tip) = EntryId::read(&mut Reader::new(tip))
             {
                 goes_on = true;
@@ -174,12 +155,12 @@ impl Driver {
             // It would vouch for a restored copy of the log. It may be gone already.
             let _ = fs::remove_file(self.store.path().join(OLD_MARKER));
         }
-        let Some(id) = saved.count_commit(&self.store, &mut changes.batch) else { return };
+        let generation = saved.count_commit(&self.store, &mut changes.batch);
         let tips = if saves_all { &self.tips } else { &changes.tips };
         for ((space, author), tip) in tips {
             let Some(rows) = self.rows_of(space) else { continue };
             let mut writer = Writer::default();
-            tip.write(writer.u64(id));
+            tip.write(writer.u64(generation));
             rows.write(&[(tip_row(author), Some(writer.finish()))].into(), &mut changes.batch);
         }
     }
@@ -234,7 +215,7 @@ fn tip_row(author: &PublicKey) -> Vec<u8> {
 
 /// Reads the tips that an earlier release saved, if it shut down cleanly in this same folder.
 fn read_old_log(store: &Store, records: &[Vec<u8>]) -> Result<Tips, StartError> {
-    let stamp = marker::change_stamp(&store.path().join(OLD_MARKER)).ok();
+    let stamp = files::change_stamp(&store.path().join(OLD_MARKER)).ok();
     match records.split_first() {
         Some((first, ends)) if stamp.as_ref() == Some(first) => {
             ends.iter().map(|record| read_old_tip(record).ok_or(StartError::List)).collect()

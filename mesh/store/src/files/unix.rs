@@ -97,6 +97,18 @@ pub fn is_file_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '\0'])
 }
 
+/// Returns a file's inode.
+pub(crate) fn number(file: &File) -> io::Result<u64> {
+    Ok(file.metadata()?.ino())
+}
+
+/// Returns a file's inode and change time, which copying can't preserve.
+pub fn change_stamp(path: &Path) -> io::Result<Vec<u8>> {
+    let found = path.metadata()?;
+    Ok([found.ino().to_be_bytes(), found.ctime().to_be_bytes(), found.ctime_nsec().to_be_bytes()]
+        .concat())
+}
+
 /// Returns the offset of a file's last hole, if the file system reports holes.
 pub(crate) fn last_hole(file: &File) -> Option<u64> {
     let mut hole = 0;

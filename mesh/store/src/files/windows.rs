@@ -183,6 +183,16 @@ pub fn is_file_name(name: &str) -> bool {
     !(name.is_empty() || is_device || name.ends_with(['.', ' ']) || name.contains(is_reserved))
 }
 
+/// Returns a file's id.
+pub(crate) fn number(file: &File) -> io::Result<u64> {
+    Ok(winapi_util::file::information(file)?.file_index())
+}
+
+/// Fails, because Windows has no time that copying can't preserve.
+pub fn change_stamp(_: &Path) -> io::Result<Vec<u8>> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Returns `None`: sparse files are opt-in on Windows, and the engine doesn't use them.
 pub(crate) fn last_hole(_: &File) -> Option<u64> {
     None

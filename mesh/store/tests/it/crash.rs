@@ -67,7 +67,7 @@ fn live(folder: &Path, rng: &mut ChaCha8Rng, seen: &mut [u32; 4]) {
     let store = Store::open(folder, Options::default()).unwrap();
     let keyspaces = ["a", "b"].map(|name| store.keyspace(name).unwrap());
     model.check_recovered(&keyspaces, &store.log("log").unwrap().records);
-    assert!(fs::read_dir(folder).unwrap().count() == 4);
+    assert_eq!(fs::read_dir(folder).unwrap().count(), 5);
 }
 
 impl Model {

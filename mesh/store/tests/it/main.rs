@@ -10,6 +10,7 @@ mod faults;
 mod folder;
 mod logs;
 mod lookups;
+mod marker;
 mod recovery;
 mod released;
 mod spare;

@@ -69,6 +69,16 @@ pub fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> V
             )
             .advise(subject.lost_majority())
         }
+        Condition::AwaitsMembers(voter) => {
+            let summary = format!(
+                "no leader: {} runs on a copy of its data folder, and waits to hear every member",
+                peer_id(&voter)
+            );
+            Verdict::new(ReplicaCondition::NoQuorum, summary).advise(format!(
+                "start all members, which may have later writes; if one is lost for good, run {}",
+                subject.command("recover", "")
+            ))
+        }
         Condition::DiskFull(voter) => {
             Verdict::new(ReplicaCondition::DiskFull, "writes fail, because a voter's disk is full")
                 .advise(subject.remedy(peer_id(&voter), ReplicaState::DiskFull))

@@ -51,6 +51,7 @@ impl Raft {
             return false;
         }
         self.state = State::Follower { leader: Some((leader, self.now)) };
+        self.awaited.clear();
         self.reset_election_timer();
         true
     }
@@ -69,7 +70,7 @@ impl Raft {
     /// it could be the only replica whose log is recent enough to win (section 4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         let is_voter = |index| self.log.membership_at(index).1.voters.contains(&self.me);
-        is_voter(u64::MAX) || is_voter(self.commit)
+        (is_voter(u64::MAX) || is_voter(self.commit)) && self.awaited.is_empty()
     }
 
     pub(super) fn on_election_timeout(&mut self) {

@@ -5,6 +5,8 @@ use std::fs;
 use super::*;
 use crate::{log::proto::rows::Base as _, replication::proto::lineage::Lineage};
 
+const MARKER: &str = "spaces-marker";
+
 impl Side {
     async fn write_entry(&mut self) -> EntryId {
         let mut written = self.put(b"key", 1);
@@ -54,11 +56,11 @@ async fn the_boot_is_recorded_from_a_start_until_a_clean_stop() {
     let home = tempfile::tempdir().unwrap();
     let mut side = open(home.path(), 1, None);
     side.write_entry().await;
-    assert_eq!(boot(&side), marker::boot());
+    assert_eq!(boot(&side), saved_tips::boot());
     side.driver.save_tips().await;
     assert_eq!(boot(&side), None);
     drop(side);
-    assert_eq!(boot(&open(home.path(), 1, None)), marker::boot());
+    assert_eq!(boot(&open(home.path(), 1, None)), saved_tips::boot());
 }
 
 /// What a restore does to the marker.
@@ -88,10 +90,10 @@ async fn no_way_of_restoring_a_copy_continues_its_feed() {
         drop(side);
         drop(open(&data, 1, None));
 
-        let marker = backup.join(marker::FOLDER);
+        let marker = backup.join(MARKER);
         fs::rename(&marker, &old).unwrap();
         if matches!(restore, Restore::Keeps | Restore::Adds) {
-            fs::rename(data.join(marker::FOLDER), &marker).unwrap();
+            fs::rename(data.join(MARKER), &marker).unwrap();
         }
         if matches!(restore, Restore::Adds | Restore::Replaces) {
             copy(&old, &marker);
@@ -110,7 +112,7 @@ async fn the_marker_counts_a_write_by_the_time_it_is_acknowledged() {
     let mut side = open(home.path(), 1, None);
     for commits in 1..=2 {
         side.write_entry().await;
-        assert_eq!(marker::Marker::find(home.path()).unwrap().mark.commits, commits);
+        assert_eq!(side.driver.store.marker().count(), commits);
     }
 }
 
@@ -118,7 +120,7 @@ async fn the_marker_counts_a_write_by_the_time_it_is_acknowledged() {
 async fn a_new_marker_does_not_vouch_for_the_old_tips_of_another_space() {
     let home = tempfile::tempdir().unwrap();
     let first = open(home.path(), 1, None).write_entry().await;
-    fs::remove_dir_all(home.path().join(marker::FOLDER)).unwrap();
+    fs::remove_dir_all(home.path().join(MARKER)).unwrap();
     let mut side = open(home.path(), 1, None);
     // The founder's grant is a local entry.
     let owner = owner_key(&side.key, &[2; 16]).public();
@@ -137,12 +139,12 @@ async fn the_feed_of_an_earlier_release_is_taken_over_and_not_handed_back() {
     let home = tempfile::tempdir().unwrap();
     let mut side = open(home.path(), 1, None);
     let first = side.write_entry().await;
-    fs::remove_dir_all(home.path().join(marker::FOLDER)).unwrap();
+    fs::remove_dir_all(home.path().join(MARKER)).unwrap();
     let old_marker = home.path().join(saved_tips::OLD_MARKER);
     fs::write(&old_marker, "").unwrap();
     let mut record = aether_core::wire::Writer::default();
     first.write(record.array(genesis().space_id().as_hash().as_bytes()));
-    let records = vec![marker::change_stamp(&old_marker).unwrap(), record.finish()];
+    let records = vec![aether_store::files::change_stamp(&old_marker).unwrap(), record.finish()];
     let mut batch = Batch::new();
     batch.rewrite(&side.driver.store.log(saved_tips::OLD_LOG).unwrap().log, records);
     side.driver.store.commit(batch, Durability::Synced).await.unwrap();

@@ -105,7 +105,10 @@ fn summary(health: &Health) -> String {
         Condition::CatchingUp(0) => "may be behind the others, and is asking them".to_owned(),
         Condition::CatchingUp(blocks) => format!("{blocks} blocks behind, and catching up"),
         Condition::Unadmitted => {
-            format!("this validator is new or lost its votes, and waits to be admitted: {links}")
+            format!(
+                "this validator is new, lost its votes or runs on a copy of its data folder, and \
+                 waits to be admitted: {links}"
+            )
         }
         Condition::Disputed => "halted: no quorum of the validators shares its state".to_owned(),
         Condition::WaitingForDisk => "this node's disk is full, or doesn't answer".to_owned(),

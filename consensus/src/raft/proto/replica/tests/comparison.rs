@@ -108,3 +108,29 @@ fn the_only_voter_waits_for_its_learners_before_it_leads() {
     net.run(2 * ELECTION);
     assert_eq!(net.leaders(), [0]);
 }
+
+#[test]
+fn a_replica_on_a_copy_elects_nobody_until_it_has_heard_every_member() {
+    for (voters, learners) in [(1, 2), (2, 1), (3, 0)] {
+        let mut net = Net::led_with(Config::default(), voters, learners);
+        (0..3).for_each(|n| net.restart(n));
+        net.nodes[0].raft.await_members();
+        net.isolate(&[0, 1]);
+        for heard in [1, 2] {
+            net.run(10 * ELECTION);
+            assert!(net.leaders().is_empty(), "{voters} voters, before {heard} is heard");
+            net.nodes[0].raft.on_heard(|node| *node == id(heard).node);
+        }
+        net.run(10 * ELECTION);
+        assert_eq!(net.leaders().len(), 1, "{voters} voters");
+    }
+}
+
+#[test]
+fn a_replica_on_a_copy_trusts_a_leader_that_was_elected_without_it() {
+    let mut net = Net::led(3);
+    net.restart(1);
+    net.nodes[1].raft.await_members();
+    net.run(ELECTION / 2);
+    assert!(net[1].awaited().is_empty());
+}

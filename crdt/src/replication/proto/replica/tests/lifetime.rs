@@ -29,7 +29,7 @@ struct Device {
     seed: u8,
     node: Node,
     saved: Saved,
-    marker: Option<Mark>,
+    marker: Mark,
     boot: Option<Hash>,
     state: Start,
 }
@@ -38,7 +38,6 @@ struct Device {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Sign,
-    CreateMarker,
     Commit,
     Rename,
     Nothing,
@@ -56,17 +55,11 @@ impl Device {
     fn new(seed: u8) -> Self {
         let node = Node::open(seed, Config::default(), Memory::new(), None);
         let boot = Some(Hash::from_bytes([0; 32]));
-        let mark = Mark { id: 0, file: Hash::from_bytes([0; 32]), commits: 0 };
-        let lineage = Lineage { mark, doubts: MAX_DOUBTS - DOUBTS_LEFT, boot: None };
+        let mark = Mark { identity: Hash::from_bytes([0; 32]), commits: 0 };
+        let marker = Mark { identity: Hash::from_bytes([1; 32]), ..mark };
+        let lineage = Lineage { generation: 0, mark, doubts: MAX_DOUBTS - DOUBTS_LEFT, boot: None };
         let saved = Saved { lineage: Some(lineage), tip: None };
-        Self {
-            seed,
-            node,
-            saved,
-            marker: None,
-            boot,
-            state: Start::decide(saved.lineage, None, boot),
-        }
+        Self { seed, node, saved, marker, boot, state: Start::decide(saved.lineage, marker, boot) }
     }
 
     /// Kills the device and starts it again.
@@ -74,7 +67,7 @@ impl Device {
         self.state = Start::decide(self.saved.lineage, self.marker, self.boot);
         let mut own = None;
         if let Start::Continue(lineage) = self.state {
-            self.marker = Some(lineage.mark);
+            self.marker = lineage.mark;
             own = self.saved.tip;
         }
         let disk = mem::take(self.node.replica.base_mut());
@@ -95,14 +88,10 @@ impl Device {
             Edit::new(all(Kind::Counter), vec![self.seed], Action::Add(1)).unwrap(),
         ];
         assert_eq!(self.node.handle(NOW, Input::Edit { token: 1, edits }), []);
-        if killed_before == Step::CreateMarker {
-            return false;
-        }
         let mut lineage = match self.state {
             Start::Continue(lineage) => lineage,
             Start::Anew { doubts } => {
-                let mark = Mark { id: rng.random(), file: random_hash(rng), commits: 0 };
-                Lineage { mark: *self.marker.insert(mark), doubts, boot: None }
+                Lineage { generation: rng.random(), mark: self.marker, doubts, boot: None }
             }
         };
         if killed_before == Step::Commit {
@@ -112,7 +101,7 @@ impl Device {
         self.saved = Saved { lineage: Some(lineage), tip: self.node.own };
         self.node.sync(NOW);
         if killed_before != Step::Rename {
-            self.marker = Some(lineage.mark);
+            self.marker = lineage.mark;
         }
         true
     }
@@ -167,18 +156,15 @@ fn meet_all(devices: &mut [Device; 3]) {
 
 /// Lives through a day, and returns its end. Only the first device ever loses power.
 fn live(devices: &mut [Device; 3], day: u64, written: &mut u64, rng: &mut ChaCha12Rng) -> Wall {
-    const STEPS: [Step; 5] =
-        [Step::Sign, Step::CreateMarker, Step::Commit, Step::Rename, Step::Nothing];
+    const STEPS: [Step; 4] = [Step::Sign, Step::Commit, Step::Rename, Step::Nothing];
     let mut wall = WALL;
     for life in 0..KILLS_A_DAY {
         wall = Wall::from_millis(WALL.as_millis() + (24 * day + life) * 3_600_000);
         for device in devices.iter_mut() {
-            *written += u64::from(device.write(*written, STEPS[rng.random_range(0..5)], rng));
+            *written += u64::from(device.write(*written, STEPS[rng.random_range(0..4)], rng));
             if device.seed == 1 && rng.random() {
                 device.boot = Some(random_hash(rng));
-                if let Some(mark) = &mut device.marker {
-                    mark.commits = rng.random_range(0..=mark.commits);
-                }
+                device.marker.commits = rng.random_range(0..=device.marker.commits);
             }
             device.restart(wall, rng);
         }
@@ -210,7 +196,7 @@ fn every_write_arrives_and_starts_use_nothing_up() {
         device.saved = saved;
         // Every other time, the newer marker survives.
         if restores % 2 == 0 {
-            device.marker = marker.map(|mark| Mark { file: random_hash(&mut rng), ..mark });
+            device.marker = Mark { identity: random_hash(&mut rng), ..marker };
         }
         device.restart(wall, &mut rng);
         written += u64::from(device.write(written, Step::Nothing, &mut rng));
