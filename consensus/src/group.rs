@@ -2,13 +2,13 @@
 
 pub(crate) mod barrier;
 pub(crate) mod elections;
+pub(crate) mod erased;
 mod exit;
 pub(crate) mod handle;
 pub(crate) mod health;
 pub(crate) mod joining;
 mod linking;
 mod links;
-pub(crate) mod member;
 pub(crate) mod metrics;
 pub(crate) mod options;
 mod recovery;

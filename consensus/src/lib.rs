@@ -81,9 +81,10 @@
 //! | `simplex` | agreement on the order of blocks |
 //! | `comparison` | reports between members, and what follows from them |
 //! | `barriers` | confirming that a member's state is current |
+//! | `elections` | changes of the validator set |
+//! | `member` | when a member may vote, and when it must stop |
 //! | `error` | errors of opening and using a group |
 //! | `storage` | finalized blocks and state rows on disk |
-//! | `elections` | changes of the validator set |
 //! | `snapshots` | checkpoints; building, fetching and installing snapshots |
 //! | `light` | the state tree, for proofs to light clients |
 //! | `execution` | the state machine, pending commands, applying blocks, the history of changes |
@@ -105,6 +106,8 @@ mod elections;
 mod execution;
 mod founding;
 mod light;
+#[cfg_attr(not(feature = "net"), allow(dead_code, reason = "only the driver stores anchors"))]
+mod member;
 pub mod proto;
 pub mod raft;
 pub mod sharing;

@@ -10,6 +10,8 @@
 //! [`uncommitted`] when records are written. A block may state the [`quorum_rules`]. Members check
 //! themselves by [`comparison`], and their reads by [`barriers`].
 
+#[doc(hidden)]
+pub use crate::member::proto as member;
 pub use crate::{
     barriers::proto as barriers,
     comparison::proto as comparison,

@@ -12,7 +12,7 @@ use aether_store::{Batch, CopyStats, DamagedStore, Durability, Slice, Store};
 use self::remains::{Remains, height_of, last_stored, readable};
 use crate::{
     error::OpenError,
-    recovery::anchor::Anchor,
+    member::proto::Anchor,
     simplex::proto::record::Record,
     storage::{
         chain::{HALT, LOCAL, RESTORING, remove_rows, row},

@@ -1,5 +1,6 @@
 //! A group's data in the node's store: finalized blocks and state rows.
 
+mod anchor;
 pub(crate) mod block_row;
 pub(crate) mod chain;
 pub(crate) mod frozen;

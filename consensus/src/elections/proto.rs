@@ -2,5 +2,5 @@
 
 pub mod ballots;
 pub mod epochs;
-#[cfg(feature = "net")]
+#[cfg_attr(not(feature = "net"), allow(dead_code, reason = "only the driver makes recoveries"))]
 pub(crate) mod recovery;

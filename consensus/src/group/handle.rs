@@ -16,9 +16,9 @@ use aether_mesh::{
 use tokio::sync::oneshot;
 
 use super::{
+    erased::ErasedGroup,
     exit::Exit,
     health::Health,
-    member::Member,
     options::Options,
     status::{Progress, Status},
     task::requests::Request,
@@ -58,7 +58,7 @@ use crate::{
 /// snapshot and the blocks since.
 #[derive(Debug)]
 pub struct Group<S: StateMachine> {
-    pub(crate) member: Member,
+    pub(crate) member: ErasedGroup,
     /// The driver owns the state machine, so the handle is `Sync` even if that isn't.
     machine: PhantomData<fn(S) -> S>,
 }
@@ -115,7 +115,7 @@ impl<S: StateMachine> Group<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
-        let member = Member::open(node, genesis, Box::new(machine), options).await?;
+        let member = ErasedGroup::open(node, genesis, Box::new(machine), options).await?;
         Ok(Self { member, machine: PhantomData })
     }
 

@@ -16,12 +16,12 @@ use aether_task::Spawn as _;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{handle::Group, member::Member, status::Status, task::requests::Request};
+use super::{erased::ErasedGroup, handle::Group, status::Status, task::requests::Request};
 use crate::{
     error::SubmitError,
     execution::machine::StateMachine,
+    member::proto::Anchor,
     recovery::{
-        anchor::Anchor,
         closed::ClosedGroup,
         error::RecoveryError,
         proto::{
@@ -101,7 +101,7 @@ impl<S: StateMachine> Group<S> {
     }
 }
 
-impl Member {
+impl ErasedGroup {
     /// Boxed, so that it is compiled in this crate.
     fn plan_recovery<'a>(
         &'a self,

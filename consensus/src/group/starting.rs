@@ -11,13 +11,13 @@ use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use super::{member::Member, task::requests::Request};
+use super::{erased::ErasedGroup, task::requests::Request};
 use crate::recovery::survey;
 
 /// The pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(500);
 
-impl Member {
+impl ErasedGroup {
     /// Admits this validator in the background, if the group turns out to be new. `seeds` are those
     /// of the ticket that it has joined by. Boxed, so that it is compiled in this crate.
     pub(super) fn start_if_new<'a>(

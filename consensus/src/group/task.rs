@@ -3,7 +3,6 @@
 //! A single thread owns all state. Protocol outputs take effect in order: those that follow a log
 //! record wait until it is synced, while the protocol keeps running.
 
-mod admission;
 mod anchoring;
 mod archive;
 pub(super) mod barriers;
@@ -12,8 +11,6 @@ mod dissemination;
 mod finalized;
 mod followers;
 mod frames;
-mod halts;
-mod memory;
 mod opening;
 mod outputs;
 mod persistence;
@@ -25,15 +22,17 @@ mod readers;
 mod replay;
 mod reports;
 pub(super) mod requests;
+mod standing;
 mod time;
+mod timers;
 mod vote_log;
 
 use std::time::Duration;
 
-use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature, Time};
+use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature};
 use aether_light::{Genesis, Strict, Verify};
 use aether_mesh::{Clock, Node};
-use aether_store::Store;
+use aether_store::{CommitError, Store};
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
@@ -46,7 +45,6 @@ use self::{
     barriers::Reads,
     dissemination::Sending,
     finalized::Unlogged,
-    memory::Companions,
     persistence::{ChainWriter, Unsynced, next_commit},
     probe::Probe,
     proposal_pacing::ProposalPacing,
@@ -58,19 +56,18 @@ use self::{
     vote_log::VoteLog,
 };
 use super::{
-    links::{self, Event, LinkTargets, Peers, SlowFrames},
+    links::{Event, LinkTargets, Peers, SlowFrames},
     metrics::Metrics,
     options::Options,
 };
 use crate::{
-    comparison::proto::{Admission, Comparison, Halt},
-    env::{now, random_nonce},
-    error::SubmitError,
+    comparison::proto::Comparison,
+    env::now,
     execution::{executor::Execution, pool::Pool},
-    recovery::anchor::Anchor,
+    member::proto::Member,
     simplex::proto::{
         absences::Absences,
-        replica::{Config, Input, Scheme, Simplex, To},
+        replica::{Config, Input, Scheme, Simplex},
     },
     snapshots::Snapshots,
     storage::chain::Chain,
@@ -82,8 +79,6 @@ const TICK: Duration = Duration::from_secs(1);
 /// group takes a few seconds to finalize a command, and cannot afford to receive every command
 /// twice.
 const RESEND_AFTER: Duration = Duration::from_secs(5);
-/// Until this time after its start, even a lone validator looks for members, who may know better.
-const LOOK_AROUND: Time = Time::from_millis(30_000);
 /// The capacity of the link event channel.
 const MAX_EVENTS: usize = 1024;
 
@@ -139,18 +134,12 @@ struct Driver {
     search: Option<Search>,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
-    /// Why this member has halted, and the error that requests get.
-    halt: Option<(Halt, SubmitError)>,
+    member: Member,
+    /// The first write that failed, which is the error of all later requests.
+    disk_error: Option<CommitError>,
     comparison: Comparison,
     reporting: Reporting,
-    is_disputed: bool,
     is_waiting_for_disk: bool,
-    /// Present while this member has no memory, or hasn't checked it yet.
-    admission: Option<Admission>,
-    /// Whether the others have admitted this validator, but have yet to permit it to vote.
-    is_newly_admitted: bool,
-    companions: Companions,
-    anchor: Anchor,
     timekeeper: Timekeeper,
     clock: Clock,
     next_tick: Instant,
@@ -165,10 +154,7 @@ impl Driver {
         links: DropGuard,
         node: &Node,
     ) {
-        self.build_snapshot();
-        self.trust_time(self.time());
-        self.note_companions();
-        self.drain_outputs();
+        self.begin();
         let mut stopping = std::pin::pin!(node.stopping());
         let mut flushes = self.store.flush_requests();
         let mut handled = 0;
@@ -229,6 +215,14 @@ impl Driver {
         self.finish().await;
     }
 
+    /// Takes up what the last run has left, and stores what the next run needs.
+    fn begin(&mut self) {
+        self.build_snapshot();
+        self.trust_time(self.time());
+        self.note_companions();
+        self.drain_outputs();
+    }
+
     /// Syncs finalized blocks and waits for pending writes.
     async fn finish(&mut self) {
         self.note_companions();
@@ -245,88 +239,10 @@ impl Driver {
         self.finish_writing().await;
     }
 
-    fn deadline(&self) -> Instant {
-        if self.halt.is_some() {
-            return self.next_tick;
-        }
-        let due = [self.log.uncommitted.poll_timeout(), self.reads.barriers.poll_timeout()];
-        let due = due.into_iter().flatten().min();
-        let due = due.map(|due| self.clock.instant(due).into());
-        let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
-        let others = [
-            self.protocol_due(),
-            self.requests_due(),
-            self.pacing.due(),
-            self.sending.gather_until,
-        ];
-        [due, sync].into_iter().chain(others).flatten().fold(self.next_tick, Instant::min)
-    }
-
-    fn protocol_due(&self) -> Option<Instant> {
-        Some(self.slow_frames.hold(self.clock.instant(self.simplex.poll_timeout()?).into()))
-    }
-
-    /// Returns the time at which to ask for the blocks of incomplete proposals.
-    fn requests_due(&self) -> Option<Instant> {
-        Some(self.slow_frames.hold(self.proposals.due()?))
-    }
-
     fn step(&mut self, input: Input) {
-        if self.halt.is_none() {
+        if self.member.halt().is_none() {
             let now = self.clock.now();
             self.simplex.handle(now, input);
-        }
-    }
-
-    fn on_timeout(&mut self) {
-        if now() >= self.next_tick {
-            self.next_tick = now() + TICK;
-            self.poll_snapshot();
-            self.apply();
-            self.prune_backlog();
-            self.search_on_tick();
-            self.ask_for_anchor(To::Everybody);
-            self.note_lag();
-            self.compare();
-            self.note_companions();
-            self.fetch_reported_blocks();
-            self.refuse_while_stranded();
-            self.trust_time(self.time());
-            let status = self.status();
-            self.metrics.update(&status);
-            let has_doubts = self.admission.is_some() || self.clock.now() < LOOK_AROUND;
-            let is_alone =
-                self.peers.is_alone(self.config.me) || (has_doubts && self.peers.first().is_none());
-            self.targets.send_if_modified(|wanted| {
-                std::mem::replace(&mut wanted.is_alone, is_alone) != is_alone
-            });
-            if self.pool.expire(self.time(), &self.probe.poll(&status)) {
-                // Start a new session: the expired batch leaves a gap in the sequence numbers that
-                // would soon block this session.
-                self.pool.start_session(random_nonce());
-            }
-            self.withdraw_stale_commands();
-            self.offer_commands();
-            self.resend_overdue_commands();
-            self.verify_pending();
-            self.request_views_while_abstaining();
-            // Checking once per tick is enough: under load, blocks are produced anyway.
-            self.wants_block = self.execution.wants_block();
-            self.update_work();
-        }
-        if let Some(Unsynced { view, .. }) = self.writer.unsynced.take_if(|it| now() >= it.at) {
-            self.sync(view, false);
-        }
-        if self.sending.gather_until.is_some_and(|at| now() >= at) {
-            self.broadcast_commands();
-        }
-        if self.requests_due().is_some_and(|at| now() >= at) {
-            for (peer, message) in self.proposals.take_requests() {
-                self.send(To::Peer(peer), links::frame(links::MESSAGE, &message.encode()));
-            }
-        }
-        if self.protocol_due().is_none_or(|at| now() >= at) {
-            self.step(Input::Timeout);
         }
     }
 }

@@ -6,7 +6,6 @@ use aether_mesh::{Incoming, Node};
 use aether_store::{Batch, Durability};
 
 use super::{
-    anchor::Anchor,
     error::RecoveryError,
     proto::{self, RecoveryPlan, Survivor},
     survey,
@@ -16,6 +15,7 @@ use crate::{
     elections::proto::recovery,
     env::{random_nonce, wall},
     error::OpenError,
+    member::proto::Anchor,
     simplex::proto::record::Record,
     storage::{
         chain::{Chain, FOLDER, RESTORING, row},

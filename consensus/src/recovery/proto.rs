@@ -10,8 +10,6 @@ use aether_core::{
 };
 use aether_light::{Validator, Validators, ValidatorsError};
 
-use crate::comparison::proto::Report;
-
 /// A member's account of its copy of a group. Nothing proves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -199,23 +197,6 @@ pub(crate) fn source<'a>(others: &'a [Survivor], lineage: &Hash) -> Option<&'a S
     whole.max_by_key(|other| (other.is_voting, other.epoch, other.height))
 }
 
-/// Whether a member without memory may vote because its epoch, which began with the recovery
-/// `lineage`, has no block yet. One witness with memory must do, since only one may have survived.
-pub(crate) fn is_fresh_recovery<'a>(
-    lineage: &Hash,
-    own: &Report,
-    others: impl IntoIterator<Item = &'a Report>,
-) -> bool {
-    let mut has_witness = false;
-    for other in others {
-        if other.height > own.height {
-            return false;
-        }
-        has_witness |= other.has_memory && other.block == own.block;
-    }
-    has_witness && own.height > 0 && own.block == *lineage
-}
-
 #[cfg(test)]
 mod tests {
     use aether_core::SecretKey;
@@ -282,16 +263,6 @@ mod tests {
         let expected = [2, 8].map(|seed| Validator { key: key(seed), stake: 5 });
         assert_eq!(plan.validators, Validators::new(expected).unwrap());
         assert_eq!(plan.missing.len(), 3);
-    }
-
-    #[test]
-    fn one_witness_admits_only_at_the_recovery_itself() {
-        let own = Report { has_memory: false, ..Report::new(1, 9, OTHER, OTHER) };
-        let witness = Report { has_memory: true, ..own };
-        assert!(is_fresh_recovery(&OTHER, &own, [&own, &witness]));
-        assert!(!is_fresh_recovery(&OTHER, &own, [&own]));
-        assert!(!is_fresh_recovery(&OTHER, &own, [&witness, &Report { height: 10, ..own }]));
-        assert!(!is_fresh_recovery(&copy(1).lineage, &own, [&witness]));
     }
 
     #[test]

@@ -6,10 +6,11 @@ use aether_core::wire::Reader;
 use aether_light::{Checkpoint, Genesis};
 use aether_mesh::Node;
 
-use super::{anchor::Anchor, closed::ClosedGroup, error::RecoveryError};
+use super::{closed::ClosedGroup, error::RecoveryError};
 use crate::{
     error::OpenError,
     founding::ticket::{self, PREFIX, Ticket, TicketError, TicketTarget},
+    member::proto::Anchor,
 };
 
 /// A [`Ticket`] with a [`Checkpoint`], which says which history of the group is meant.

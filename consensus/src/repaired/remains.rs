@@ -13,7 +13,7 @@ use aether_store::{Batch, Durability, Keyspace, Segments, Slice, Store};
 use super::{BLOCKS, STATE, votes::Logged};
 use crate::{
     error::OpenError,
-    recovery::anchor::Anchor,
+    member::proto::Anchor,
     simplex::proto::record::Record,
     snapshots::proto::checkpoints::Checkpoints,
     storage::{

@@ -30,7 +30,7 @@ use crate::{
     env::wall,
     error::SubmitError,
     execution::machine::StateMachine,
-    group::{handle::Group, member::Member, redial::reconnected},
+    group::{erased::ErasedGroup, handle::Group, redial::reconnected},
 };
 
 /// The maximum number of followers that are served.
@@ -65,7 +65,7 @@ impl Sharing {
     }
 
     /// Boxed, so that it is compiled in this crate.
-    fn open_boxed(member: &Member) -> BoxFuture<'_, Result<(Self, SharingTask), SubmitError>> {
+    fn open_boxed(member: &ErasedGroup) -> BoxFuture<'_, Result<(Self, SharingTask), SubmitError>> {
         Box::pin(async move {
             let set = member.status().await?.validators;
             let node = Node::clone(&*member.beside.upgrade().ok_or(SubmitError::Closed)?);

@@ -41,7 +41,6 @@ use aether_core::{
 use aether_light::{Certificate, Finality, Genesis, GroupId, Handover, Header, Proof, StateRoot};
 use aether_store::{Batch, Durability, Keyspace, Position, Segments, Store};
 
-pub(crate) use self::checks::TrustedFolder;
 use super::{
     block_row::{BlockRow, FinalHeader},
     log_name,

@@ -17,6 +17,8 @@ pub(crate) struct Model {
     pub(crate) records: u64,
     /// The node whose disk is wiped or rolled back.
     pub(crate) forgetful: Option<NodeId>,
+    /// Whether that node runs on a copy of its folder, rather than on a snapshot of its disk.
+    pub(crate) is_copy: bool,
     submitted: BTreeMap<u64, NodeId>,
     /// The agreed chain, by height.
     chain: BTreeMap<u64, Hash>,
@@ -43,6 +45,7 @@ impl Model {
     fn see(&mut self, node: NodeId, event: &Event, cluster: &Cluster) -> Result<(), String> {
         match event {
             Event::Final { height, hash, commands } => self.on_final(node, *height, hash, commands),
+            Event::Halted(halt) => Err(format!("{node} has halted: {halt:?}")),
             Event::Said(vote) => self.on_vote(node, vote),
             Event::Certified(vote) => self.on_certified(vote),
             Event::Evidence(offender, evidence) => {

@@ -3,6 +3,8 @@
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
 
 use aether_consensus::proto::{
+    comparison::Halt,
+    member::Notes,
     pace::Pacing,
     record::Record,
     simplex::{Config, Fault},
@@ -15,11 +17,16 @@ use crate::{
     checks::Model,
     liar::{Byzantine, Kind},
     member::{In, Member, Out, Packet, Stored, key, validators},
+    standing::{Surroundings, decode_folder},
 };
 
 /// The disk location of the log records.
 const LOG: &[u8] = b"log";
 const CHAIN: &[u8] = b"chain";
+const FOLDER: &[u8] = b"folder";
+
+/// The command with which an operator admits a node.
+pub(crate) const ADMIT: u64 = u64::MAX;
 
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -28,6 +35,7 @@ pub(crate) enum Event {
         hash: Hash,
         commands: Vec<u64>,
     },
+    Halted(Halt),
     Said(Vote),
     Certified(Vote),
     /// A node equivocated.
@@ -82,9 +90,15 @@ impl Cluster {
             let height = key[CHAIN.len()..].try_into().expect("eight bytes");
             (u64::from_be_bytes(height), Stored::decode(&group, bytes))
         });
-        let has_memory = self.model.borrow().forgetful != Some(boot.at.node)
-            || records.iter().any(|record| matches!(record, Record::Life { .. }));
-        Member::new(config, boot, &records, stored.collect(), has_memory)
+        let model = self.model.borrow();
+        let folder = rows(FOLDER).next().map(|(_, bytes)| decode_folder(bytes));
+        let is_forgetful = model.forgetful == Some(boot.at.node);
+        let surroundings = Surroundings {
+            notes: Notes { folder, ..Notes::default() },
+            folder: Hash::from_bytes([u8::from(is_forgetful && model.is_copy); 32]),
+            is_forgetful,
+        };
+        Member::new(config, boot, &records, stored.collect(), surroundings)
     }
 }
 
@@ -120,6 +134,9 @@ impl Subject for Cluster {
     }
 
     fn command(&self, at: At, command: u64) -> In {
+        if command == ADMIT {
+            return In::Admit;
+        }
         self.model.borrow_mut().submitted(at, command);
         In::Submit(command)
     }
@@ -138,6 +155,11 @@ impl Subject for Cluster {
                 model.records += 1;
                 effects.put([LOG, &model.records.to_be_bytes()].concat(), bytes);
             }
+            Out::Folder(bytes) => {
+                effects.put(FOLDER.to_vec(), bytes);
+                effects.sync();
+            }
+            Out::Halted(halt) => effects.observe(Event::Halted(halt)),
             Out::Store { height, through, bytes } => {
                 effects.put([CHAIN, &height.to_be_bytes()].concat(), bytes);
                 effects.sync();

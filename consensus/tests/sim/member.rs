@@ -10,8 +10,9 @@ use aether_consensus::proto::{
     absences::Absences,
     ballots::{Ballot, Election, Motion},
     block::{Block, Payload},
-    comparison::Report,
+    comparison::{Comparison, Halt, Report},
     elections::Elections,
+    member,
     message::{Chunk, Message},
     record::{LogState, Record},
     simplex::{Config, Draft, Epoch, Fault, Input, Output, Peer, Scheme, Simplex, Tip, To},
@@ -21,7 +22,7 @@ use aether_core::{Domain, Hash, Protocol, PublicKey, SecretKey, Signature, Time}
 use aether_light::{Applied, Certificate, Evidence, GroupId, Validator, Validators, Verify, Vote};
 use aether_sim::Boot;
 
-use crate::admission::Newcomer;
+use crate::standing::Surroundings;
 
 const ROOT: Domain = Domain::new("aether test state root v1");
 const SIGNATURE: Domain = Domain::new("aether test signature v1");
@@ -144,6 +145,8 @@ impl Packet {
 pub(crate) enum In {
     Packet(usize, Packet),
     Submit(u64),
+    /// The operator admits the member.
+    Admit,
     Timeout,
     /// The epoch and view up to which blocks are stored.
     Stored(u64, u64),
@@ -154,6 +157,9 @@ pub(crate) enum In {
 #[derive(Debug)]
 pub(crate) enum Out {
     Persist(Vec<u8>),
+    /// The note of the trusted folder.
+    Folder(Vec<u8>),
+    Halted(Halt),
     Store {
         height: u64,
         through: Option<(u64, u64)>,
@@ -273,7 +279,11 @@ pub(crate) struct Member {
     pub(crate) config: Config,
     pub(crate) key: PublicKey,
     pub(crate) nodes: usize,
-    pub(crate) newcomer: Option<Newcomer>,
+    pub(crate) standing: member::Member,
+    pub(crate) comparison: Comparison,
+    pub(crate) ask_at: Time,
+    /// The nodes that have sent anything in this run.
+    pub(crate) heard: BTreeSet<PublicKey>,
     council: Membership,
     pub(crate) chain: Vec<Stored>,
     /// Finalized blocks that are waiting for the descendant whose certificate finalizes them.
@@ -302,7 +312,7 @@ impl Member {
         boot: &Boot<'_>,
         records: &[Record],
         stored: BTreeMap<u64, Stored>,
-        has_memory: bool,
+        Surroundings { notes, folder, is_forgetful }: Surroundings,
     ) -> Self {
         let key = key(boot.at.node.0);
         let nonce: [u8; 16] = *boot.seed.first_chunk().expect("32 bytes");
@@ -318,15 +328,22 @@ impl Member {
         let config = config_of(&config, &council.elections, &key);
         let newest = newest(&config, &chain);
         let memory = LogState::replay_after((config.epoch, newest.0.view), records.to_vec());
-        let create = if has_memory { Simplex::new } else { Simplex::unadmitted };
+        let height = u64::try_from(chain.len()).unwrap();
+        let origin = member::origin(&memory, height, true).filter(|_| is_forgetful);
+        let start = member::Start { origin, height, folder, has_seeds: false };
+        let standing = member::Member::new(&config, notes, start);
+        let create = if standing.is_active() { Simplex::new } else { Simplex::unadmitted };
         let simplex = create(config.clone(), Mock(key), memory, newest, nonce);
         let mut member = Self {
             simplex,
             council: first,
+            comparison: Comparison::new(key, config.validators.clone()),
             config,
             key,
             nodes: boot.nodes,
-            newcomer: None,
+            standing,
+            ask_at: boot.at.now,
+            heard: BTreeSet::new(),
             chain: Vec::new(),
             fresh: Vec::new(),
             roots: vec![ROOT.hash(&[])],
@@ -345,9 +362,6 @@ impl Member {
         };
         for stored in chain {
             member.apply(stored);
-        }
-        if !has_memory {
-            member.await_admission(boot.at.now);
         }
         member
     }
@@ -617,7 +631,11 @@ impl Protocol for Member {
     type Output = Out;
 
     fn handle(&mut self, now: Time, input: In) {
+        if let In::Packet(from, _) = &input {
+            self.heard.insert(key(*from));
+        }
         match input {
+            In::Admit => self.force_admission(now),
             In::Packet(from, Packet::Simplex(message)) => {
                 let from = self.peer(from);
                 if let Message::Vote(signed) | Message::Proposal { vote: signed, .. } = &message {
@@ -661,6 +679,7 @@ impl Protocol for Member {
             }
             In::Disconnected(peer) => _ = self.unlinked.insert(peer),
         }
+        self.review_standing(now);
         self.finish_step(now);
     }
 
@@ -670,7 +689,7 @@ impl Protocol for Member {
 
     fn poll_timeout(&self) -> Option<Time> {
         let held = self.uncommitted.poll_timeout();
-        let ask = self.newcomer.as_ref().map(|newcomer| newcomer.ask_at);
+        let ask = self.next_question();
         [self.simplex.poll_timeout(), held, ask, self.resend_at, self.write]
             .into_iter()
             .flatten()

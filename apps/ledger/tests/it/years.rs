@@ -3,8 +3,6 @@
 //!
 //! `AETHER_SEEDS` sets the number of runs, and `AETHER_SEED` replays one.
 
-#[path = "../../../../consensus/tests/sim/admission.rs"]
-pub(crate) mod admission;
 mod audit;
 #[path = "../../../../consensus/tests/sim/checks.rs"]
 #[expect(dead_code, reason = "not all are waited for here")]
@@ -17,6 +15,8 @@ pub(crate) mod group;
 pub(crate) mod liar;
 #[path = "../../../../consensus/tests/sim/member.rs"]
 pub(crate) mod member;
+#[path = "../../../../consensus/tests/sim/standing.rs"]
+pub(crate) mod standing;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -62,7 +62,6 @@ impl Admission {
     }
 
     /// Starts to wait for the members that a validator on a [copy](Origin::Copied) remembers.
-    #[cfg(any(feature = "net", test))]
     pub(crate) const fn copied(now: Time, members: Vec<PublicKey>) -> Self {
         Self { origin: Origin::Copied, found: None, remembered: members, level: (0, now) }
     }

@@ -57,7 +57,7 @@ impl Driver {
     pub(super) fn on_barrier_frame(&mut self, from: Peer, bytes: &[u8]) {
         match (Message::decode(bytes), self.peers.key(from)) {
             (Ok(Some(Message::Passed { .. })), Some(key)) if !self.may_vouch(&key) => {}
-            (Ok(Some(message)), Some(key)) if self.halt.is_none() => {
+            (Ok(Some(message)), Some(key)) if self.member.halt().is_none() => {
                 self.reads.barriers.on_message(key, message);
             }
             (Ok(_), _) => {}

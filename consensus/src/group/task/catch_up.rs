@@ -9,6 +9,7 @@ use tokio_util::bytes::Bytes;
 
 use super::{Driver, persistence::OnCommit};
 use crate::{
+    comparison::proto::Halt,
     env::now,
     error::OpenError,
     execution::{replies::Completion, subscriber::Subscriber},
@@ -97,7 +98,7 @@ impl Driver {
     /// on a former archive node in an idle group.
     pub(super) fn prune_backlog(&mut self) {
         let until = now() + MAX_PRUNING;
-        if self.halt.is_none() && !self.is_behind() && self.prune() {
+        if self.member.halt().is_none() && !self.is_behind() && self.prune() {
             while now() < until && self.prune() {}
             self.sync(self.chain.newest().0.view, false);
         }
@@ -114,12 +115,14 @@ impl Driver {
         // Skip outdated handovers: this member may have reached a later epoch since it sent its
         // request.
         offer.handovers.retain(|handover| handover.header.epoch >= *epoch);
-        if let Err(error) = offer.verify(group, (*epoch, validators), &self.anchor.checkpoint) {
+        if let Err(error) =
+            offer.verify(group, (*epoch, validators), &self.member.anchor().checkpoint)
+        {
             return self.penalize(from, &error.to_string());
         }
         let first = offer.handovers.first().map(|handover| &handover.finalization);
         self.simplex.note_certified(first.unwrap_or(&offer.finality.finalization).vote());
-        self.check_memory();
+        self.weigh_evidence();
         if !self.waits_for_blocks(&offer) {
             self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
         }
@@ -128,7 +131,7 @@ impl Driver {
     pub(super) fn on_snapshot(&mut self, done: SnapshotEvent) {
         if let SnapshotEvent::Fetched(offer, result) = done {
             self.snapshots.on_fetched();
-            let can_install = self.halt.is_none() && self.stalled_until.is_none();
+            let can_install = self.member.halt().is_none() && self.stalled_until.is_none();
             match result {
                 Ok(_) if can_install && !self.waits_for_blocks(&offer) => self.install(&offer),
                 Ok(_) => {}
@@ -161,7 +164,7 @@ impl Driver {
         let wanted = wanted.filter(|height| *height <= self.writer.written_through);
         if let Some(height) = wanted
             && !self.snapshots.is_building()
-            && self.halt.is_none()
+            && self.member.halt().is_none()
             && now() >= self.snapshots.retry_at
         {
             self.snapshots.build(height, self.chain.rows.clone());
@@ -206,14 +209,14 @@ impl Driver {
         let opened = match installed {
             Ok(false) => return,
             Ok(true) => Chain::open(&self.store, self.config.group, &self.genesis),
-            Err(error) => return self.fail("failed to install a snapshot", &error),
+            Err(error) => return self.fail(Halt::Failure, "failed to install a snapshot", &error),
         };
         let loaded = opened.and_then(|chain| {
             self.chain = chain;
             self.execution.load(&self.chain)
         });
         if let Err(error) = loaded {
-            return self.fail("failed to load the state from a snapshot", &error);
+            return self.fail(Halt::Failure, "failed to load the state from a snapshot", &error);
         }
         let (tip, _) = self.chain.newest();
         (self.writer.written_through, self.writer.unsynced) = (tip.height, None);
@@ -248,7 +251,7 @@ impl Driver {
             self.proposals.clear();
             self.reads.barriers.ask_again();
             self.absences = Absences::default();
-            let dialed = self.anchor.dialed(number, &validators);
+            let dialed = self.member.anchor().dialed(number, &validators);
             self.targets.send_modify(|wanted| wanted.validators.clone_from(dialed));
             self.config = Config { epoch: number, validators, me, ..self.config.clone() };
         }

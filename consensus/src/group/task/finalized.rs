@@ -46,8 +46,8 @@ impl Unlogged {
 
 impl Driver {
     pub(super) fn on_finalized(&mut self, block: Arc<Block>, finalization: Option<Certificate>) {
-        if !self.anchor.checkpoint.allows(&self.config.group, block.header()) {
-            return self.halt_as_forked(block.header().height);
+        if !self.member.accepts_final(&self.config, block.header()) {
+            return self.drain_member();
         }
         let certified = finalization.as_ref().map(|_| block.header().height);
         self.unlogged.bytes += block.len() + BLOCK_OVERHEAD;
@@ -64,7 +64,7 @@ impl Driver {
         for (block, finalization) in self.unlogged.blocks.drain(..count) {
             self.unlogged.bytes -= block.len() + BLOCK_OVERHEAD;
             // A snapshot may have overtaken the block.
-            if block.header().height > self.chain.height() && self.halt.is_none() {
+            if block.header().height > self.chain.height() && self.member.halt().is_none() {
                 self.chain.push(block, finalization);
             }
         }
@@ -74,7 +74,7 @@ impl Driver {
     /// Applies the finalized blocks, if it can, and schedules them to be stored.
     pub(super) fn apply(&mut self) {
         let is_early = self.stalled_until.is_some_and(|at| now() < at);
-        if !self.chain.is_certified() || self.halt.is_some() || is_early {
+        if !self.chain.is_certified() || self.member.halt().is_some() || is_early {
             return;
         }
         let (mut blocks, applied) = (self.chain.take(), self.execution.applied());
@@ -119,7 +119,7 @@ impl Driver {
         self.wants_block = false;
         self.compare();
         // Dropping the results tells their callers that the outcome is unknown.
-        if !self.is_disputed {
+        if !self.member.is_disputed() {
             self.execution.complete(done);
         }
         self.readers.serve_blocks(&self.chain);

@@ -50,10 +50,8 @@ impl Driver {
                 }
             }
             Event::Searched(found) => {
-                if let Some(admission) = &mut self.admission {
-                    admission.on_searched(found.iter().filter_map(public_key).collect());
-                }
-                self.try_admission();
+                self.member.on_searched(found.iter().filter_map(public_key).collect());
+                self.compare();
             }
         }
     }
@@ -70,7 +68,7 @@ impl Driver {
                 Err(error) => self.penalize(from, &error.to_string()),
             },
             Some((&links::BARRIER, bytes)) => self.on_barrier_frame(from, bytes),
-            _ if self.is_behind() || self.halt.is_some() => {}
+            _ if self.is_behind() || self.member.halt().is_some() => {}
             Some((&links::MESSAGE, bytes)) => match Message::decode(&self.config.group, bytes) {
                 Ok(message) => self.on_message(from, message),
                 Err(error) => self.penalize(from, &error.to_string()),
@@ -132,7 +130,7 @@ impl Driver {
             // A recovery counts only as far as this member's own anchor has it.
             Message::Certificate(certificate) if certificate.is_unsigned() => return,
             Message::Chunk(chunk) if chunk.finalization.is_unsigned() => {
-                return self.simplex.follow_recovery(&self.anchor.checkpoint, chunk);
+                return self.simplex.follow_recovery(&self.member.anchor().checkpoint, chunk);
             }
             // It was offered both the first blocks and a snapshot, and has chosen.
             Message::Chunk(_)
@@ -150,8 +148,7 @@ impl Driver {
             _ => {}
         }
         self.step(Input::Message { from, message });
-        self.check_memory();
-        self.halt_on_conflict();
+        self.weigh_evidence();
         if is_chunk && self.simplex.tip().height > height {
             self.search_on_blocks(from);
             self.ask_for_anchor(To::Peer(from));
@@ -189,7 +186,7 @@ impl Driver {
     }
 
     pub(super) fn send(&mut self, to: To, bytes: Bytes) {
-        if self.halt.is_none() {
+        if self.member.halt().is_none() {
             self.peers.send(to, &bytes);
         }
     }

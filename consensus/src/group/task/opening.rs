@@ -15,33 +15,34 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use super::{
-    ChainWriter, Companions, Driver, MAX_EVENTS, Probe, ProposalPacing, Proposals, Readers,
-    Reporting, Request, Signer, TICK, Timekeeper, Unlogged, VoteLog, admission,
+    ChainWriter, Driver, MAX_EVENTS, Probe, ProposalPacing, Proposals, Readers, Reporting, Request,
+    Signer, TICK, Timekeeper, Unlogged, VoteLog,
     barriers::{LoneHeight, Reads},
     dissemination::Sending,
     frames::preparer,
     replay::open_state,
 };
 use crate::{
-    comparison::proto::{Admission, Comparison, Origin},
+    comparison::proto::{Comparison, Origin},
     elections::proto::epochs::Elections,
     env::{now, random_nonce},
-    error::{OpenError, SubmitError},
+    error::OpenError,
     execution::{changes::ChangeReader, erased::Machine, pool::Pool},
+    founding::handle::Memberships,
     group::{
         exit::Exit,
         links::{self, LinkTargets, Peers},
         metrics::Metrics,
         options::Options,
     },
-    recovery::anchor::Anchor,
+    member::proto::{self as member, Anchor, Member, Start},
     simplex::proto::{
         absences::Absences,
         record::LogState,
         replica::{Config, Simplex},
     },
     snapshots::Snapshots,
-    storage::log_file::LogFile,
+    storage::{chain::Chain, log_file::LogFile},
 };
 
 /// Opens the stored state and starts the driver thread and links. They also stop with the node.
@@ -53,7 +54,7 @@ pub(crate) async fn start(
     anchor: Anchor,
     requests: mpsc::Receiver<Request>,
 ) -> Result<(Arc<Exit>, ChangeReader, LoneHeight), OpenError> {
-    let has_joined_late = admission::has_joined_late(node, genesis.id()?).await;
+    let has_joined_late = has_joined_late(node, genesis.id()?).await;
     let name = links::stream_name(&anchor.link_id(&genesis.id()?));
     let node = node.beside();
     let incoming = node.accept_streams_when_free(&name).await.map_err(|error| match error {
@@ -108,6 +109,35 @@ pub(crate) async fn start(
     Ok((exit, changes, lone_height))
 }
 
+/// Whether the node has the group from a ticket that was issued after its start.
+async fn has_joined_late(node: &Node, group: GroupId) -> bool {
+    let Ok(memberships) = Memberships::open(node).await else { return true };
+    let list = memberships.list();
+    list.iter().any(|listed| listed.id() == *group.as_hash() && listed.founding.is_none())
+}
+
+fn start_member(
+    node: &Node,
+    config: &Config,
+    (chain, log): (&Chain, &LogState),
+    anchor: Anchor,
+    has_joined_late: bool,
+) -> Result<Member, OpenError> {
+    let start = Start {
+        origin: member::origin(log, chain.height(), has_joined_late || chain.has_rejoined()?),
+        height: chain.height(),
+        folder: node.store().marker().identity(),
+        has_seeds: !node.config().seeds.is_empty(),
+    };
+    let member = Member::new(config, chain.notes(anchor)?, start);
+    if let Some(halt) = member.halt() {
+        tracing::error!("this member stays halted, because {halt}");
+    } else if member.admission().is_some_and(|admission| admission.origin() == Origin::Copied) {
+        tracing::warn!("the data folder is a copy, and may be old: hearing the members first");
+    }
+    Ok(member)
+}
+
 fn epoch_config(
     group: GroupId,
     elections: &Elections,
@@ -125,9 +155,10 @@ fn epoch_config(
 }
 
 /// Returns the links to open. A validator that may admit itself first searches for other members.
-fn first_targets(config: &Config, anchor: &Anchor, admission: Option<&Admission>) -> LinkTargets {
-    let mut targets = LinkTargets::new(anchor.dialed(config.epoch, &config.validators).clone());
-    if let Some(admission) = admission {
+fn first_targets(config: &Config, member: &Member) -> LinkTargets {
+    let dialed = member.anchor().dialed(config.epoch, &config.validators);
+    let mut targets = LinkTargets::new(dialed.clone());
+    if let Some(admission) = member.admission() {
         targets.searches = admission.origin() != Origin::Joined && config.me.is_some();
         targets.remembered = admission.remembered().iter().map(peer_id).collect();
     }
@@ -149,19 +180,14 @@ impl Driver {
         let group = genesis.id()?;
         let (log, mut records) = LogFile::open(&store, &group)?;
         records.retain(|record| !anchor.overrules(record));
-        let (chain, execution, halt) = open_state(node, &genesis, machine)?;
+        let (chain, execution) = open_state(node, &genesis, machine)?;
         // A killed process may have left unsynced writes in OS buffers, such as an epoch's end.
         store.commit(Batch::new(), Durability::Synced).wait()?;
         let config = epoch_config(group, execution.elections(), &key.public(), &options);
         let memory = LogState::replay_after((config.epoch, chain.newest().0.view), records);
-        let is_anchored = chain.height() >= anchor.height;
-        let admission = match admission::without_memory(&memory, &chain, has_joined_late)? {
-            None => admission::in_doubt(node, &config, &chain, is_anchored)?,
-            waiting => waiting,
-        };
-        targets.send_replace(first_targets(&config, &anchor, admission.as_ref()));
-        let only_follows = admission.is_some() || !is_anchored;
-        let create = if only_follows { Simplex::unadmitted } else { Simplex::new };
+        let member = start_member(node, &config, (&chain, &memory), anchor, has_joined_late)?;
+        targets.send_replace(first_targets(&config, &member));
+        let create = if member.is_active() { Simplex::new } else { Simplex::unadmitted };
         let metrics = Metrics::new(node, &group);
         Ok(Self {
             key: key.public(),
@@ -170,14 +196,13 @@ impl Driver {
             simplex: create(config.clone(), Signer(key), memory, chain.newest(), random_nonce()),
             writer: ChainWriter::new(chain.height()),
             timekeeper: Timekeeper::new(chain.noted_time()?),
-            companions: Companions::load(&chain)?,
             execution,
             chain,
             pool: Pool::new(random_nonce(), options.max_waiting, metrics.finality.clone()),
             metrics,
             peers: Peers::new(&config.validators),
             absences: Absences::default(),
-            probe: Probe::new(node.clone(), anchor.link_id(&group)),
+            probe: Probe::new(node.clone(), member.anchor().link_id(&group)),
             targets,
             snapshots: Snapshots::new(group, node.clone(), main),
             store,
@@ -195,13 +220,10 @@ impl Driver {
             waiting_since: None,
             search: None,
             wants_block: false,
-            halt: halt.map(|halt| (halt, SubmitError::Halted { halt })),
+            member,
+            disk_error: None,
             reporting: Reporting::new(),
-            is_disputed: false,
             is_waiting_for_disk: false,
-            admission,
-            is_newly_admitted: false,
-            anchor,
             clock: Clock::start(),
             next_tick: now() + TICK,
             slow_frames: links::SlowFrames::default(),

@@ -17,9 +17,9 @@ use crate::{
 impl Driver {
     /// Carries out the protocol's outputs, in order.
     pub(super) fn drain_outputs(&mut self) {
-        self.follow_anchor();
+        self.member.follow_anchor(self.clock.now(), &mut self.simplex, self.chain.height());
         self.build();
-        if self.halt.is_none() {
+        if self.member.halt().is_none() {
             self.skip_absent_leader();
         }
         let mut has_sent = false;
@@ -49,7 +49,7 @@ impl Driver {
 
     fn on_output(&mut self, output: Output) {
         match output {
-            _ if self.halt.is_some() => {}
+            _ if self.member.halt().is_some() => {}
             Output::Persist(record) => {
                 self.absences.on_record(&self.simplex, &record);
                 self.log.uncommitted.push(record);

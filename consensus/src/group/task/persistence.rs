@@ -110,7 +110,7 @@ impl Driver {
     /// Commits `batch` after everything applied so far. Does nothing once the group has halted,
     /// since memory may then hold a partly applied block. The vote log still has that whole block.
     pub(super) fn commit(&mut self, mut batch: Batch, durability: Durability, after: OnCommit) {
-        if self.halt.is_some() {
+        if self.member.halt().is_some() {
             return;
         }
         self.write();
@@ -173,7 +173,7 @@ impl Driver {
             }
             Ok(OnCommit::Noted) => {}
             Ok(OnCommit::Flushed(request)) => drop(request),
-            Err(error) => self.on_disk_error(error),
+            Err(error) => self.on_disk_error(&error),
         }
     }
 }

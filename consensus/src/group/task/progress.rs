@@ -26,25 +26,30 @@ impl Driver {
             stalled_for,
             is_abstaining: self.simplex.is_abstaining(),
             behind_for: behind_for.filter(|waited| *waited > MIN_STALL),
-            halt: self.halt.as_ref().map(|(halt, _)| *halt),
+            halt: self.member.halt(),
             behind_by: self.behind_by(),
             is_unadmitted: self.is_unadmitted(),
-            is_disputed: self.is_disputed,
+            is_disputed: self.member.is_disputed(),
             is_waiting_for_disk: self.is_waiting_for_disk,
             is_unanswered: self.reads.barriers.is_unanswered(self.clock.now()),
         }
     }
 
+    fn is_unadmitted(&self) -> bool {
+        let is_linked = self.is_linked_to_quorum();
+        self.member.is_unadmitted(self.clock.now(), &self.simplex, self.chain.height(), is_linked)
+    }
+
     fn behind_by(&self) -> Option<u64> {
         let height = self.chain.height();
-        let required = self.anchor.height.checked_sub(height).filter(|blocks| *blocks > 0);
-        let unknown = self.awaits_companions().then_some(0);
+        let required = self.member.anchor().height.checked_sub(height).filter(|blocks| *blocks > 0);
+        let unknown = self.member.is_asking(self.clock.now()).then_some(0);
         self.comparison.behind_by(self.clock.now(), height).max(required).max(unknown)
     }
 
     pub(super) fn activity(&self) -> Activity {
-        match &self.halt {
-            Some((halt, _)) => Activity::Halted(*halt),
+        match self.member.halt() {
+            Some(halt) => Activity::Halted(halt),
             None if self.is_waiting_for_disk => Activity::WaitingForDisk,
             None if self.behind_by().is_some() => Activity::CatchingUp,
             None if self.config.me.is_none() => Activity::Following,
@@ -109,7 +114,7 @@ impl Driver {
             earlier.filter(|(at, _)| *at == height).unwrap_or((height, now()))
         };
         let is_waiting = self.simplex.view_timer(self.clock.now()).is_some();
-        let is_behind = self.simplex.is_behind() || height < self.anchor.height;
+        let is_behind = self.simplex.is_behind() || height < self.member.anchor().height;
         self.behind_since = is_behind.then(|| since(self.behind_since));
         self.waiting_since = is_waiting.then(|| since(self.waiting_since));
         self.is_waiting_for_disk = self.log.waited() > MIN_STALL
@@ -120,7 +125,7 @@ impl Driver {
     /// Gives an idle group something to agree on while this validator abstains. The others then
     /// either pass the views in which it abstains, or notice that they have no quorum without it.
     pub(super) fn request_views_while_abstaining(&mut self) {
-        if self.simplex.is_abstaining() && self.halt.is_none() && self.pool.is_empty() {
+        if self.simplex.is_abstaining() && self.member.halt().is_none() && self.pool.is_empty() {
             self.pool.barrier(self.expiry(), Box::new(|_| ()));
             self.offer_commands();
         }

@@ -44,7 +44,7 @@ impl Driver {
                 .drain(..)
                 .for_each(|(.., reply)| drop(reply.send(Err(error.clone()))));
         }
-        if self.halt.is_some() {
+        if self.member.halt().is_some() {
             self.readers.blocks.clear();
         }
         for (height, reply) in std::mem::take(&mut self.readers.states) {

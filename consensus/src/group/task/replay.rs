@@ -22,12 +22,12 @@ use crate::{
 /// The number of blocks whose changes are committed together.
 const BLOCKS_PER_COMMIT: u64 = 32;
 
-/// Opens the stored blocks and state. Also returns the halt that still holds, if any.
+/// Opens the stored blocks and state. Executes the blocks again if the state has diverged.
 pub(super) fn open_state(
     node: &Node,
     genesis: &Genesis,
     machine: Box<dyn Machine>,
-) -> Result<(Chain, Execution, Option<Halt>), OpenError> {
+) -> Result<(Chain, Execution), OpenError> {
     let open_chain = || Chain::open(node.store(), genesis.id()?, genesis);
     let mut chain = open_chain()?;
     let mut execution = Execution::open(machine, &chain, genesis)?;
@@ -39,11 +39,7 @@ pub(super) fn open_state(
         chain = open_chain()?;
         execution.load(&chain)?;
     }
-    let halt = chain.noted_halt()?;
-    if let Some(halt) = halt {
-        tracing::error!("this member stays halted, because {halt}");
-    }
-    Ok((chain, execution, halt))
+    Ok((chain, execution))
 }
 
 fn replay(

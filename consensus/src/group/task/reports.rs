@@ -49,9 +49,7 @@ impl Driver {
     }
 
     fn standing(&self) -> (u64, Activity, bool) {
-        let has_memory = self.admission.is_none()
-            && !self.simplex.is_abstaining()
-            && self.chain.height() >= self.anchor.height;
+        let has_memory = self.member.has_memory(&self.simplex, self.chain.height());
         (self.execution.elections().epoch(), self.activity(), has_memory)
     }
 
@@ -144,8 +142,12 @@ impl Driver {
                 self.send_finality(peer, &finality);
             }
         }
-        self.note_dispute();
-        self.try_admission();
+        let own = self.report();
+        let electors =
+            own.epoch.checked_sub(1).and_then(|last| self.execution.elections().of(last));
+        let now = self.clock.now();
+        self.member.on_compared(now, &mut self.simplex, &own, electors, &self.comparison);
+        self.drain_member();
     }
 
     /// Asks for blocks that only reports tell of. An idle group doesn't repeat its certificates for
@@ -171,13 +173,10 @@ impl Driver {
             Ok(finality) => finality,
             Err(error) => return self.penalize(from, &error.to_string()),
         };
-        let group = self.config.group;
-        if let Ok(header) = finality.verify(&group, &self.config.validators, &Strict)
-            && header.epoch == self.config.epoch
-            && let Some((own, _)) = self.chain.hashes_at(header.height)
-            && own != header.hash(&group)
-        {
-            self.halt_as_forked(header.height);
+        if let Ok(header) = finality.verify(&self.config.group, &self.config.validators, &Strict) {
+            let own = self.chain.hashes_at(header.height).map(|(block, _)| block);
+            self.member.on_signed(&self.config, header, own);
+            self.drain_member();
         }
     }
 }

@@ -8,9 +8,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     Driver,
-    admission::AdmitReply,
     barriers::BarrierReply,
     readers::{ReaderReply, RowReply},
+    standing::AdmitReply,
 };
 use crate::{
     comparison::proto::{Concern, Report},
@@ -131,7 +131,8 @@ impl Driver {
             Request::Barrier(reply) => self.reads.barriers.enter(reply),
             Request::Reader { height, reply } => self.readers.states.push((height, reply)),
             // Dropping the reply ends the subscription.
-            Request::Blocks { .. } if self.halt.is_some() && self.check_state().is_err() => {}
+            Request::Blocks { .. }
+                if self.member.halt().is_some() && self.check_state().is_err() => {}
             Request::Blocks { after, reply } => {
                 self.readers.blocks.push((after, reply));
                 self.readers.serve_blocks(&self.chain);
@@ -246,7 +247,7 @@ impl Driver {
             view,
             leader: self.simplex.leader(view),
             place: self.config.me,
-            is_voting: self.simplex.is_voting() && self.halt.is_none(),
+            is_voting: self.simplex.is_voting() && self.member.halt().is_none(),
             linked,
             followers,
             waiting: self.pool.len(),

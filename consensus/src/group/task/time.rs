@@ -52,7 +52,9 @@ impl Driver {
     /// Trusts a time, and stores it now and then.
     pub(super) fn trust_time(&mut self, time: u64) {
         self.timekeeper.trusted.trust(self.clock.now(), time);
-        if time.saturating_sub(self.timekeeper.stored) > STORE_INTERVAL && self.halt.is_none() {
+        if time.saturating_sub(self.timekeeper.stored) > STORE_INTERVAL
+            && self.member.halt().is_none()
+        {
             self.timekeeper.stored = time;
             self.commit_note(self.chain.note_time(time));
         }

@@ -11,7 +11,7 @@ use aether_store::{CommitError, Durability, Ticket};
 use tokio::time::Instant;
 use tokio_util::bytes::Bytes;
 
-use super::{Driver, admission::AdmitReply};
+use super::{Driver, standing::AdmitReply};
 use crate::{
     env::now,
     simplex::proto::{replica::To, uncommitted::Uncommitted},
@@ -122,7 +122,7 @@ impl Driver {
                 }
                 self.release(actions);
             }
-            Err(error) => self.on_disk_error(error),
+            Err(error) => self.on_disk_error(&error),
         }
     }
 }

@@ -78,7 +78,6 @@ impl Record {
     pub(crate) const KNOWN: u8 = 2;
 
     /// Returns the record that replaces a restored log's incarnations: number 0, of no epoch.
-    #[cfg(feature = "net")]
     pub(crate) fn restored(with_all_members: bool) -> Self {
         Self::Life { epoch: u64::MAX, number: 0, nonce: [with_all_members.into(); 16] }
     }
@@ -316,7 +315,6 @@ impl LogState {
     }
 
     /// Returns whether all members were restored, if this one was and hasn't been admitted since.
-    #[cfg(feature = "net")]
     pub(crate) fn restored_with_all(&self) -> Option<bool> {
         self.incarnation.filter(|(_, number, _)| *number == 0).map(|(.., nonce)| nonce != [0; 16])
     }

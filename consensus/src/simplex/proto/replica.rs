@@ -88,7 +88,6 @@ mod catch_up;
 mod certificates;
 mod epochs;
 mod incarnations;
-#[cfg(feature = "net")]
 mod recovery;
 mod timers;
 mod types;
@@ -266,7 +265,7 @@ impl<S: Scheme> Simplex<S> {
     }
 
     /// Returns the configuration of the current epoch.
-    pub(super) fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
@@ -308,7 +307,6 @@ impl<S: Scheme> Simplex<S> {
     }
 
     /// Whether this validator abstains in the current view, because it has lost its log.
-    #[cfg(feature = "net")]
     pub(crate) fn is_abstaining(&self) -> bool {
         self.config.me.is_some() && self.log.abstains_in(self.view)
     }

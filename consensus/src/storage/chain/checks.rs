@@ -10,16 +10,12 @@ use super::{
     BASE, BLOCKS, COMPANIONS, Chain, FOLDER, HALT, HANDOVERS, LOCAL, REJOINED, StoredBlock, TIME,
     first_tip, remove_rows, row, tip_of,
 };
-use crate::{comparison::proto::Halt, error::OpenError, storage::block_row::BlockRow};
-
-/// The data folder in which a member knows that it has forgotten nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TrustedFolder {
-    /// See [`Marker::identity`](aether_store::Marker::identity).
-    pub(crate) identity: Hash,
-    /// The followers that a validator on a copy of that folder waits for.
-    pub(crate) followers: BTreeSet<PublicKey>,
-}
+use crate::{
+    comparison::proto::Halt,
+    error::OpenError,
+    member::proto::{Anchor, Notes, TrustedFolder},
+    storage::block_row::BlockRow,
+};
 
 fn read_keys(bytes: &[u8]) -> BTreeSet<PublicKey> {
     bytes.as_chunks().0.iter().copied().map(PublicKey::from_bytes).collect()
@@ -30,6 +26,12 @@ fn write_keys(keys: &BTreeSet<PublicKey>) -> Vec<u8> {
 }
 
 impl Chain {
+    /// Returns what this member has noted about itself, beside its anchor.
+    pub(crate) fn notes(&self, anchor: Anchor) -> Result<Notes, OpenError> {
+        let companions = self.noted_companions()?;
+        Ok(Notes { halt: self.noted_halt()?, anchor, companions, folder: self.noted_folder()? })
+    }
+
     /// Returns the halt that this member remembers.
     pub(crate) fn noted_halt(&self) -> Result<Option<Halt>, OpenError> {
         let value = self.rows.get(&row(&self.group, HALT, &[]))?;
@@ -62,7 +64,7 @@ impl Chain {
     }
 
     /// Returns the members that were linked to this validator while it decided alone.
-    pub(crate) fn noted_companions(&self) -> Result<BTreeSet<PublicKey>, OpenError> {
+    fn noted_companions(&self) -> Result<BTreeSet<PublicKey>, OpenError> {
         let value = self.rows.get(&row(&self.group, COMPANIONS, &[]))?;
         Ok(read_keys(value.as_deref().unwrap_or_default()))
     }
@@ -75,7 +77,7 @@ impl Chain {
     }
 
     /// Returns the data folder that this member trusts, unless it has noted none yet.
-    pub(crate) fn noted_folder(&self) -> Result<Option<TrustedFolder>, OpenError> {
+    fn noted_folder(&self) -> Result<Option<TrustedFolder>, OpenError> {
         let value = self.rows.get(&row(&self.group, FOLDER, &[]))?;
         let parts = value.as_deref().and_then(<[u8]>::split_first_chunk);
         Ok(parts.map(|(identity, keys)| TrustedFolder {

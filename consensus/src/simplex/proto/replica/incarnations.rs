@@ -52,7 +52,6 @@ impl<S: Scheme> Simplex<S> {
     }
 
     /// Only follows until it is [admitted](Self::admit) again, and marks the log as restored.
-    #[cfg(feature = "net")]
     pub(crate) fn withdraw(&mut self) {
         self.is_admitted = false;
         self.permit = VotingPermit::new(self.permit.incarnation(), self.permit.start());

@@ -21,8 +21,9 @@ use super::{
 use crate::{
     error::{OpenError, SubmitError},
     execution::{changes::ChangeReader, erased::Machine, pool::Order, replies::Answer},
+    member::proto::Anchor,
     permits,
-    recovery::{anchor::Anchor, proto::lookout::Split, survey},
+    recovery::{proto::lookout::Split, survey},
     simplex::proto::item::MAX_COMMAND,
 };
 
@@ -31,7 +32,7 @@ const MAX_REQUESTS: usize = 4096;
 
 /// A [`Group`](crate::Group) without the type of its state machine.
 #[derive(Clone, Debug)]
-pub(crate) struct Member {
+pub(crate) struct ErasedGroup {
     /// Declared first so that it is dropped first: if dropping it stops the node, the group stops
     /// as part of the node's shutdown.
     _node: Running,
@@ -52,7 +53,7 @@ pub(crate) struct Member {
     sent: Arc<AtomicU8>,
 }
 
-impl Member {
+impl ErasedGroup {
     /// Boxed, so that the driver is compiled in this crate.
     pub(super) fn open<'a>(
         node: &'a Node,

@@ -1,46 +1,22 @@
 //! What a member has taken on its operator's word. It outlives the member's copy of the group.
 
-use aether_core::{
-    Hash,
-    wire::{Reader, Writer},
-};
+use aether_core::Hash;
 use aether_light::{Checkpoint, GroupId, Handover, Validators};
-use aether_store::{Batch, Keyspace, Store};
 
-use crate::{
-    error::OpenError,
-    simplex::proto::record::Record,
-    storage::chain::{ANCHOR, row},
-};
+use crate::{comparison::proto::Report, simplex::proto::record::Record};
 
-/// Stored as the height (8), and the checkpoint.
+/// The history that a member must follow, and how far.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Anchor {
+pub struct Anchor {
     /// The height that the member must reach before it votes or is ready.
-    pub(crate) height: u64,
-    pub(crate) checkpoint: Checkpoint,
+    pub height: u64,
+    /// The blocks and recoveries that a ticket has named.
+    pub checkpoint: Checkpoint,
 }
 
 impl Anchor {
     pub(crate) fn new(checkpoint: Checkpoint) -> Self {
         Self { height: checkpoint.height(), checkpoint }
-    }
-
-    pub(crate) fn load(store: &Store, group: &GroupId) -> Result<Self, OpenError> {
-        let Some(value) = store.keyspace("groups")?.get(&row(group, ANCHOR, &[]))? else {
-            return Ok(Self::default());
-        };
-        let mut reader = Reader::new(&value);
-        match (reader.u64(), Checkpoint::read(group, &mut reader)) {
-            (Ok(height), Ok(checkpoint)) => Ok(Self { height, checkpoint }),
-            _ => Err(OpenError::Row { row: "trusted checkpoint" }),
-        }
-    }
-
-    pub(crate) fn write(&self, rows: &Keyspace, group: &GroupId, batch: &mut Batch) {
-        let mut writer = Writer::default();
-        self.checkpoint.write(writer.u64(self.height));
-        batch.put(rows, row(group, ANCHOR, &[]), &writer.finish());
     }
 
     /// Returns the hash of the last recovery, or else the group's id.
@@ -55,7 +31,7 @@ impl Anchor {
     }
 
     /// Whether a checkpoint names a block that one of the recoveries has given up.
-    pub(super) fn has_given_up(&self, group: &GroupId, other: &Checkpoint) -> bool {
+    pub(crate) fn has_given_up(&self, group: &GroupId, other: &Checkpoint) -> bool {
         self.checkpoint.recoveries().iter().any(|recovery| !other.allows(group, &recovery.header))
     }
 
@@ -78,5 +54,43 @@ impl Anchor {
             _ => return false,
         };
         !self.ahead(epoch).is_empty()
+    }
+
+    /// Whether a member without memory may vote because its epoch, which began with the last
+    /// recovery, has no block yet. One witness with memory must do, since only one may have
+    /// survived.
+    pub(super) fn is_fresh_recovery<'a>(
+        &self,
+        group: &GroupId,
+        own: &Report,
+        others: impl IntoIterator<Item = &'a Report>,
+    ) -> bool {
+        let mut has_witness = false;
+        for other in others {
+            if other.height > own.height {
+                return false;
+            }
+            has_witness |= other.has_memory && other.block == own.block;
+        }
+        has_witness && own.height > 0 && own.block == self.lineage(group)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_witness_admits_only_at_the_recovery_itself() {
+        let [last, other] = [1, 2].map(|byte| Hash::from_bytes([byte; 32]));
+        let own = Report::new(1, 9, last, last);
+        let witness = Report { has_memory: true, ..own };
+        let is_fresh = |lineage, others: &[Report]| {
+            Anchor::default().is_fresh_recovery(&GroupId::from_hash(lineage), &own, others)
+        };
+        assert!(is_fresh(last, &[own, witness]));
+        assert!(!is_fresh(last, &[own]));
+        assert!(!is_fresh(last, &[witness, Report { height: 10, ..own }]));
+        assert!(!is_fresh(other, &[witness]));
     }
 }

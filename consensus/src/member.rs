@@ -1,0 +1,3 @@
+//! When a member of a group may vote, and when it must stop.
+
+pub mod proto;
