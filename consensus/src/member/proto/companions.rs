@@ -72,13 +72,17 @@ impl Companions {
         let mut notes = Vec::new();
         let is_follower = |key: &PublicKey| config.validators.index(key).is_none();
         self.folder.followers.retain(is_follower);
-        add(&mut self.folder.followers, &linked.iter().copied().filter(is_follower).collect());
+        // Any node can link as a follower, so none makes room for a newer one.
+        add(&mut self.folder.followers, linked.iter().copied().filter(is_follower));
         if self.stored_folder.as_ref() != Some(&self.folder) {
             self.stored_folder = Some(self.folder.clone());
             notes.push(Output::Folder(self.folder.clone()));
         }
         if config.decides_alone() {
-            add(&mut self.recent, linked);
+            if self.recent.union(linked).count() > MAX_COMPANIONS {
+                self.recent.retain(|key| linked.contains(key));
+            }
+            add(&mut self.recent, linked.iter().copied());
             if self.stored_recent != self.recent {
                 self.stored_recent.clone_from(&self.recent);
                 notes.push(Output::Companions(self.recent.clone()));
@@ -93,11 +97,41 @@ impl Companions {
     }
 }
 
-/// Adds the linked members to the remembered ones. At the limit, the others make room.
-fn add(members: &mut BTreeSet<PublicKey>, linked: &BTreeSet<PublicKey>) {
-    if members.union(linked).count() > MAX_COMPANIONS {
-        members.retain(|key| linked.contains(key));
+/// Adds the linked members to the remembered ones, up to the limit.
+fn add(members: &mut BTreeSet<PublicKey>, linked: impl Iterator<Item = PublicKey>) {
+    for key in linked {
+        if members.len() < MAX_COMPANIONS {
+            members.insert(key);
+        }
     }
-    let room = MAX_COMPANIONS.saturating_sub(members.len());
-    members.extend((linked - &*members).into_iter().take(room));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use aether_core::SecretKey;
+    use aether_light::{GroupId, Validator, Validators};
+
+    use super::*;
+    use crate::simplex::proto::pace::Pacing;
+
+    #[test]
+    fn no_crowd_makes_a_validator_forget_an_absent_follower() {
+        let key = |seed| SecretKey::from_bytes([seed; 32]).public();
+        let zero = Hash::from_bytes([0; 32]);
+        let config = Config {
+            group: GroupId::from_hash(zero),
+            epoch: 0,
+            validators: Validators::new([Validator { key: key(0), stake: 1 }]).unwrap(),
+            me: Some(0),
+            pacing: Pacing::default(),
+            renewal: Duration::MAX,
+        };
+        let mut companions = Companions::new(zero, BTreeSet::new(), None);
+        companions.remember(&config, &[key(1)].into());
+        companions.remember(&config, &(2..40).map(key).collect());
+        assert!(companions.folder.followers.contains(&key(1)));
+        assert_eq!(companions.folder.followers.len(), MAX_COMPANIONS);
+    }
 }

@@ -131,6 +131,7 @@ fn a_replica_on_a_copy_trusts_a_leader_that_was_elected_without_it() {
     let mut net = Net::led(3);
     net.restart(1);
     net.nodes[1].raft.await_members();
+    assert_eq!(net[1].awaited().len(), 2);
     net.run(ELECTION / 2);
     assert!(net[1].awaited().is_empty());
 }
