@@ -400,10 +400,17 @@ impl Chain {
         self.above(after).take(most).map(|item| Ok(item?.head.header)).collect()
     }
 
-    /// Returns the state root after a block.
+    /// Returns the state root at the genesis, at the base, or after a written block.
     pub(crate) fn root_at(&self, height: u64) -> Result<Option<StateRoot>, OpenError> {
-        let key = row(&self.group, BLOCKS, &height.to_be_bytes());
-        self.blocks.get(&key)?.map(|value| Ok(BlockRow::decode(value)?.root)).transpose()
+        if height == 0 {
+            return Ok(Some(StateRoot::first(&self.group)));
+        }
+        if let Some(value) = self.blocks.get(&row(&self.group, BLOCKS, &height.to_be_bytes()))? {
+            return Ok(Some(BlockRow::decode(value)?.root));
+        }
+        let base = self.rows.get(&row(&self.group, BASE, &[]))?;
+        let base = base.and_then(|base| decode_base(&self.group, &base));
+        Ok(base.filter(|(tip, _)| tip.height == height).map(|(_, root)| root))
     }
 
     /// Returns a proof that an item is final, or `None` if there is no such item.

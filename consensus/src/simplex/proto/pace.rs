@@ -47,7 +47,7 @@ impl Pacemaker {
         self.average = if self.average == 0 { took } else { self.average / 8 * 7 + took / 8 };
     }
 
-    /// Records that a view was nullified.
+    /// Records that a view was nullified after it had used up much of the timeout.
     pub(crate) fn on_nullified(&mut self) {
         self.failed = self.failed.saturating_add(1);
     }

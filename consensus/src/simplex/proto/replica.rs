@@ -8,7 +8,8 @@
 //!
 //! 1. **Propose.** The leader proposes a child of the latest block that `Q` notarized, provided
 //!    that `Q` nullified every view in between. It does so when there is something to agree on, or
-//!    when a notarized block is still not final after half the timeout.
+//!    when a notarized block can't become final in its own view, or is still not final after half
+//!    the timeout.
 //! 2. **Notarize.** A validator votes to notarize the leader's first proposal in its current view,
 //!    unless it has nullified the view. It must have the notarization and nullifications that rule
 //!    1 requires and the parent block, and its application must accept the block.
@@ -257,6 +258,12 @@ impl<S: Scheme> Simplex<S> {
         for (view, voted) in self.log.views().filter(|(view, _)| *view > floor) {
             let round = self.rounds.entry(view).or_default();
             round.proposal = round.proposal.or(voted.notarized);
+            // A second verdict might differ, and a notarized block that too many refuse would stop
+            // the group for good.
+            let accepted = voted.finalized.or(voted.notarized);
+            if let Some(candidate) = accepted.and_then(|hash| self.blocks.get_mut(&hash)) {
+                candidate.validity = Validity::Valid;
+            }
         }
         for vote in self.own_votes() {
             let signed = self.sign(vote);

@@ -187,6 +187,12 @@ impl Round {
         voters.map(|(signer, _)| set.stake(*signer)).sum()
     }
 
+    /// Whether so many validators have nullified this view that no quorum can finalize it.
+    pub(crate) fn is_lost(&self, set: &Validators) -> bool {
+        let quitters = self.votes.iter().filter(|(_, slots)| slots.nullify.is_some());
+        quitters.map(|(signer, _)| set.stake(*signer)).sum::<u64>() > set.faulty()
+    }
+
     fn voters<'a>(&'a self, vote: &'a Vote) -> impl Iterator<Item = (u16, Signature)> + 'a {
         let says = |stored: &&StoredVote| stored.is_verified && stored.signed.vote == *vote;
         self.votes.iter().filter_map(move |(signer, slots)| {

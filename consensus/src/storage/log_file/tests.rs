@@ -234,6 +234,23 @@ fn pruning_frees_a_segment_once_no_row_refers_to_it() {
 }
 
 #[test]
+fn a_reopened_chain_knows_each_root_from_its_base_on() {
+    let mut member = Member::new();
+    member.finalize(3, 10);
+    for base in 0..3 {
+        let mut batch = Batch::new();
+        member.chain.prune(base, u64::MAX, &mut batch).unwrap();
+        member.store.commit(batch, Durability::Synced).wait().unwrap();
+        member.reopen();
+        for height in 1..=4 {
+            let is_known = member.chain.root_at(height).unwrap().is_some();
+            assert_eq!(is_known, (base..=3).contains(&height), "{height} with the base {base}");
+        }
+        assert_eq!(member.chain.root_at(0).unwrap(), Some(StateRoot::first(&member.group)));
+    }
+}
+
+#[test]
 fn segments_after_a_loss_are_numbered_above_the_lost_ones() {
     let mut member = Member::new();
     member.finalize(BUSY, FULL);

@@ -92,13 +92,15 @@ impl<S: Scheme> Simplex<S> {
 
     /// Advances to the view after `view` (rule 4).
     fn leave_view(&mut self, view: u64, choice: &Choice) {
-        match (choice, self.since) {
-            (Choice::Nullify, _) => self.pacemaker.on_nullified(),
-            (_, Some(since)) if view == self.view => {
-                // A longer wait was an outage, which says nothing about the usual pace.
-                self.pacemaker.on_notarized(self.now.since(since).min(self.timeout));
+        if let Some(since) = self.since.filter(|_| view == self.view) {
+            // A longer wait was an outage, which says nothing about the usual pace.
+            let took = self.now.since(since).min(self.timeout);
+            match choice {
+                // It was skipped, or ended by much shorter timeouts than this one.
+                Choice::Nullify if took < self.timeout / 2 => {}
+                Choice::Nullify => self.pacemaker.on_nullified(),
+                _ => self.pacemaker.on_notarized(took),
             }
-            _ => {}
         }
         self.enter_view(view + 1);
     }

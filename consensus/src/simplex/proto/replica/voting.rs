@@ -306,8 +306,9 @@ impl<S: Scheme> Simplex<S> {
         let is_free = voted.notarized.is_none() && !voted.nullified;
         let is_building = self.rounds.get(&view).is_some_and(|round| round.building.is_some());
         let is_turn = self.config.me == Some(self.leader(view)) && self.may_vote(view);
+        let open = self.rounds.values().rev().find(|round| round.notarized().is_some());
         let even_empty =
-            self.propose_empty && self.rounds.values().any(|it| it.notarized().is_some());
+            open.is_some_and(|round| self.propose_empty || round.is_lost(&self.config.validators));
         let wants = (self.has_work || even_empty) && !self.has_declined;
         if !is_turn || !is_free || is_building || !wants {
             return;

@@ -116,6 +116,49 @@ fn nobody_waits_out_a_view_that_too_many_have_nullified_for_it_to_be_final() {
 }
 
 #[test]
+fn a_restarted_validator_stands_by_the_blocks_that_it_has_voted_for() {
+    for has_voted in [false, true] {
+        let mut script = Script::new();
+        script.certify(1, Choice::Nullify);
+        let block = block(2, b"item");
+        script.propose(&block);
+        script.judge(&block, has_voted);
+        let mut again = Script::from(&script.simplex.memory().records(), begin()).welcomed();
+        again.propose(&block);
+        again.judge(&block, false);
+        let outputs = again.certify(2, Choice::Notarize(*block.hash()));
+        assert_eq!(votes(&outputs).contains(&Choice::Finalize(*block.hash())), has_voted);
+    }
+}
+
+#[test]
+fn a_nullified_view_doubles_the_timeout_only_if_it_took_half_of_it() {
+    let least = Pacing::default().least;
+    for (quarters, timeout) in [(0, least), (1, least), (2, 2 * least), (4, 2 * least)] {
+        let mut script = Script::new();
+        script.give(Input::Work(true));
+        (0..quarters).for_each(|_| drop(script.wait(least / 4)));
+        script.certify(1, Choice::Nullify);
+        assert_eq!(script.simplex.timeout, timeout, "after {quarters} quarters");
+    }
+}
+
+#[test]
+fn a_leader_builds_at_once_on_a_block_whose_view_is_lost() {
+    for quitters in [&[1][..], &[1, 2]] {
+        let mut script = Script::new();
+        (1..4).for_each(|view| drop(script.certify(view, Choice::Nullify)));
+        let block = block(4, b"item");
+        script.propose(&block);
+        script.judge(&block, true);
+        quitters.iter().for_each(|from| drop(script.vote(*from, 4, Choice::Nullify)));
+        let outputs = script.certify(4, Choice::Notarize(*block.hash()));
+        let builds = |output| matches!(output, Output::Build { even_empty: true, .. });
+        assert_eq!(outputs.into_iter().any(builds), quitters.len() > 1);
+    }
+}
+
+#[test]
 fn an_outage_does_not_count_as_the_usual_pace() {
     let mut script = Script::new();
     script.give(Input::Work(true));
