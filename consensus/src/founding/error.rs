@@ -1,7 +1,7 @@
 //! Errors of founding, joining and leaving a group.
 
 use aether_light::{Genesis, Validators};
-use aether_mesh::{Closed, ServeError};
+use aether_mesh::{Closed, PeerId, ServeError};
 use aether_store::{CommitError, LogError};
 
 use super::{
@@ -104,4 +104,13 @@ pub enum FoundingError {
     /// The group has started, but the state machine doesn't accept its genesis.
     #[error("failed to build the state machine from the group's genesis")]
     Machine(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The group has a recovery that this node has not [accepted](crate::PinnedTicket::accept).
+    #[error(
+        "node {by} has recovered the group, and this node has not accepted that: parse a current \
+         ticket as a `PinnedTicket`, and call `accept` before you join"
+    )]
+    Recovered {
+        /// The ticket's seed that has the recovery.
+        by: PeerId,
+    },
 }

@@ -134,6 +134,13 @@ impl ErasedGroup {
         self.exit.explain(answer.await).await
     }
 
+    pub(super) async fn shutdown(&self) {
+        let (reply, answer) = oneshot::channel();
+        if self.requests.send(Request::Shutdown(reply)).await.is_ok() {
+            let _ = answer.await;
+        }
+    }
+
     pub(super) async fn send(&self, request: Request) -> Result<(), SubmitError> {
         self.exit.explain(self.requests.send(request).await).await
     }

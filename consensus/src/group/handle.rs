@@ -360,9 +360,6 @@ impl<S: StateMachine> Group<S> {
 
     /// Shuts down gracefully. On return, pending writes are on disk and the group can be reopened.
     pub async fn shutdown(self) {
-        let (reply, answer) = oneshot::channel();
-        if self.member.requests.send(Request::Shutdown(reply)).await.is_ok() {
-            let _ = answer.await;
-        }
+        self.member.shutdown().await;
     }
 }

@@ -134,8 +134,12 @@ impl<S: StateMachine> Group<S> {
     /// The membership is stored, so the same call after a restart reopens the group. Cancelling
     /// does not withdraw from the founding: [`Memberships::leave`] does.
     ///
+    /// A [`Ticket`] lacks the checkpoint that its text may have. Parse the text as a
+    /// [`PinnedTicket`](crate::PinnedTicket), and [accept](crate::PinnedTicket::accept) that first.
+    ///
     /// # Errors
-    /// The ticket is for another mesh, the founding was aborted, or the group can't be opened.
+    /// The ticket is for another mesh, the founding was aborted, or the group can't be opened. A
+    /// node without blocks is also refused if the ticket's seeds have a recovery that it lacks.
     pub async fn join(
         node: &Node,
         ticket: &Ticket,
@@ -157,6 +161,7 @@ impl<S: StateMachine> Group<S> {
     ) -> Result<Self, FoundingError> {
         let key = store_membership(node, ticket, true).await?;
         let group = Self::open_listed(node, key, build, options).await?;
+        group.member.stop_if_left_behind(node, &ticket.seeds).await?;
         if matches!(ticket.target, TicketTarget::Genesis(_)) {
             group.member.start_if_new(node, &ticket.seeds).await;
         }
@@ -187,7 +192,9 @@ impl<S: StateMachine> Group<S> {
         options: Options,
     ) -> Result<Self, FoundingError> {
         let key = store_membership(node, ticket, false).await?;
-        Self::open_listed(node, key, build, options).await
+        let group = Self::open_listed(node, key, build, options).await?;
+        group.member.stop_if_left_behind(node, &ticket.seeds).await?;
+        Ok(group)
     }
 
     /// Opens a group that this node founded or joined earlier, by name or id. Waits until the

@@ -9,7 +9,7 @@ use std::{
 use aether_core::PublicKey;
 use aether_light::{Checkpoint, GroupId};
 use aether_mesh::{
-    Incoming, Node, PeerId,
+    Incoming, Multiaddr, Node, PeerId,
     identity::{peer_id, public_key},
 };
 use aether_task::Spawn as _;
@@ -20,6 +20,7 @@ use super::{erased::ErasedGroup, handle::Group, status::Status, task::requests::
 use crate::{
     error::SubmitError,
     execution::machine::StateMachine,
+    founding::error::FoundingError,
     member::proto::Anchor,
     recovery::{
         closed::ClosedGroup,
@@ -102,6 +103,27 @@ impl<S: StateMachine> Group<S> {
 }
 
 impl ErasedGroup {
+    /// Stops a member without blocks if the seeds of its ticket have a recovery that it lacks. They
+    /// would never link to it. The first seed that answers counts, since a ticket names its issuer
+    /// first. Boxed, so that it is compiled in this crate.
+    pub(super) fn stop_if_left_behind<'a>(
+        &'a self,
+        node: &'a Node,
+        seeds: &'a [Multiaddr],
+    ) -> BoxFuture<'a, Result<(), FoundingError>> {
+        Box::pin(async move {
+            if let Ok((own, _)) = self.request(Request::Survivor).await
+                && own.height == 0
+                && let Some(seed) = survey::ask_first(node, self.id, seeds).await
+                && seed.has_left(&own)
+            {
+                self.shutdown().await;
+                return Err(FoundingError::Recovered { by: peer_id(&seed.key) });
+            }
+            Ok(())
+        })
+    }
+
     /// Boxed, so that it is compiled in this crate.
     fn plan_recovery<'a>(
         &'a self,

@@ -3,10 +3,10 @@
 //! A member answers each stream with one frame, a [`Survivor`]. The group's links can't serve for
 //! this: followers have none to each other, nor have members on two sides of a recovery.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, future::ready, time::Duration};
 
 use aether_light::GroupId;
-use aether_mesh::{AcceptError, Incoming, Node, PeerId, Stream, identity::public_key};
+use aether_mesh::{AcceptError, Incoming, Multiaddr, Node, PeerId, Stream, identity::public_key};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use tokio::time::timeout;
 
@@ -56,16 +56,34 @@ pub(crate) fn ask(
     group: GroupId,
     peers: BTreeSet<PeerId>,
 ) -> BoxFuture<'_, Vec<Survivor>> {
-    let ask_one = move |peer: PeerId| async move {
+    stream::iter(peers)
+        .map(move |peer| ask_one(node, group, peer))
+        .buffer_unordered(MAX_AT_ONCE)
+        .filter_map(ready)
+        .collect()
+        .boxed()
+}
+
+/// Returns the answer of the first of these addresses whose node has the group open.
+pub(crate) fn ask_first<'a>(
+    node: &'a Node,
+    group: GroupId,
+    seeds: &[Multiaddr],
+) -> BoxFuture<'a, Option<Survivor>> {
+    let peer_of = |seed: &Multiaddr| seed.to_string().rsplit_once("/p2p/")?.1.parse().ok();
+    let mut peers: Vec<PeerId> = seeds.iter().filter_map(peer_of).collect();
+    peers.dedup();
+    let answers = stream::iter(peers).map(move |peer| ask_one(node, group, peer));
+    let mut answers = answers.buffered(MAX_AT_ONCE).filter_map(ready).boxed();
+    Box::pin(async move { answers.next().await })
+}
+
+async fn ask_one(node: &Node, group: GroupId, peer: PeerId) -> Option<Survivor> {
+    let asking = async {
         let stream = node.open_stream(peer, &stream_name(&group)).await.ok()?;
         let (_writer, mut reader) = stream.into_frames(MAX_FRAME);
         let frame = reader.next().await.ok()??;
         Survivor::decode(public_key(&peer)?, &frame).ok()
     };
-    stream::iter(peers)
-        .map(move |peer| timeout(TIMEOUT, ask_one(peer)))
-        .buffer_unordered(MAX_AT_ONCE)
-        .filter_map(|answer| std::future::ready(answer.ok().flatten()))
-        .collect()
-        .boxed()
+    timeout(TIMEOUT, asking).await.ok()?
 }

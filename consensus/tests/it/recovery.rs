@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use aether_consensus::{
-    Group, Objection, Options, PinnedTicket, RecoveryError, Ticket, TicketTarget, resync,
+    FoundingError, Group, Objection, Options, PinnedTicket, RecoveryError, Ticket, TicketTarget,
+    resync,
 };
 use aether_light::{LightClient, LightError, Proof};
+use aether_mesh::{Node, Preset};
 
 use crate::{
     epochs::{COUNCIL, Council, Motion, elect, note, notes, open, until},
@@ -126,6 +128,37 @@ async fn a_recovery_takes_nobody_along_who_does_not_accept_it() {
     assert_eq!(soon("a query", groups[0].query(notes)).await.unwrap(), 2);
     elect(&mesh, &groups[0], &[0, 1]).await;
     assert_eq!(note(&groups[0], 4, 1).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_way_to_join_refuses_a_recovery_until_it_is_accepted() {
+    let mesh = Mesh::new("unaccepted", 1).await;
+    let mut groups = start(&mesh, 1, 1).await;
+    let older = groups[0].ticket(mesh.node(0)).await.unwrap();
+    let pinned = recover(&mesh, &mut groups, 0, &[]).await;
+    for follows in [false, true] {
+        let node = Node::builder(Preset::Local).mesh("unaccepted").spawn().await.unwrap();
+        let join = async |ticket| match follows {
+            true => Group::follow(&node, ticket, COUNCIL, Options::default()).await,
+            false => Group::join(&node, ticket, COUNCIL, Options::default()).await,
+        };
+        for ticket in [pinned.ticket(), &older] {
+            // A seed that is slow to answer counts as absent.
+            let refusal = async {
+                loop {
+                    match join(ticket).await {
+                        Ok(group) => group.shutdown().await,
+                        Err(error) => return error,
+                    }
+                }
+            };
+            let error = soon("a refusal", refusal).await;
+            assert!(matches!(error, FoundingError::Recovered { by } if by == mesh.node(0).id()));
+        }
+        pinned.accept(&node).await.unwrap();
+        let group = join(pinned.ticket()).await.unwrap();
+        assert_eq!(soon("a query", group.query(notes)).await.unwrap(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

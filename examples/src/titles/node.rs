@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use aether_consensus::{Charter, Group, Options, Ticket};
+use aether_consensus::{Charter, Group, Options, PinnedTicket};
 use aether_ledger::{Address, Application, Gateway, Ledger, Prices, Setup};
 use aether_mesh::{Node, Preset};
 use tokio::{net::TcpListener, signal::ctrl_c, time::sleep};
@@ -21,7 +21,7 @@ pub(crate) struct Args {
     validators: u16,
     /// Joins the ledger of this ticket.
     #[arg(long)]
-    join: Option<Ticket>,
+    join: Option<PinnedTicket>,
     /// Runs version 2 of the program.
     #[arg(long)]
     pub(crate) v2: bool,
@@ -38,7 +38,10 @@ pub(crate) async fn run<A: Application>(titles: A, args: Args) -> anyhow::Result
     let preset = if args.local { Preset::Local } else { Preset::Lan };
     let node = Node::builder(preset).mesh("titles").data(args.data).spawn().await?;
     let ledger = match args.join {
-        Some(ticket) => Ledger::join(&node, &ticket, titles, Options::default()).await?,
+        Some(pinned) => {
+            pinned.accept(&node).await?;
+            Ledger::join(&node, pinned.ticket(), titles, Options::default()).await?
+        }
         None => {
             let mut setup = Setup::new().prices(Prices { base: 1, ..Prices::default() });
             for account in args.fund {
