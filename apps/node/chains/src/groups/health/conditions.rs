@@ -142,6 +142,12 @@ fn advice(subject: Subject<'_>, health: &Health) -> Option<String> {
              {recover}, so that new tickets reject their proofs; once this node has all, run {}",
             subject.command("admit", "")
         ),
+        Condition::Unadmitted if start.is_none() => format!(
+            "wait a moment, and start the followers too; if all validators were moved and a \
+             follower is gone for good, run {}; if too few validators have kept their data, run \
+             {recover}",
+            subject.command("admit", "")
+        ),
         Condition::Unadmitted | Condition::LostVotes => format!(
             "{}; if too few validators have kept their data, run {recover}",
             start.as_deref().unwrap_or("wait a moment, or put this node's latest data folder back")
