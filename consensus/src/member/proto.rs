@@ -290,6 +290,17 @@ impl Member {
         }
     }
 
+    /// Returns the name of the member's state in the [module's table](self).
+    pub const fn state_name(&self) -> &'static str {
+        match self.state {
+            State::Waiting(_) => "Waiting",
+            State::Anchoring => "Anchoring",
+            State::Admitted => "Admitted",
+            State::Active => "Active",
+            State::Halted { .. } => "Halted",
+        }
+    }
+
     /// Whether nothing keeps the member from voting.
     pub const fn is_active(&self) -> bool {
         matches!(self.state, State::Active | State::Admitted)

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aether_consensus::proto::{comparison::Halt, member::Anchor};
 use aether_core::Hash;
 use aether_light::{Choice, Vote};
 use aether_sim::{At, NodeId, World};
@@ -19,6 +20,10 @@ pub(crate) struct Model {
     pub(crate) forgetful: Option<NodeId>,
     /// Whether that node runs on a copy of its folder, rather than on a snapshot of its disk.
     pub(crate) is_copy: bool,
+    /// What operators have told their nodes, which counts from their next start.
+    pub(crate) anchors: BTreeMap<NodeId, Anchor>,
+    /// The halt that the run provokes. If it is a fork, histories may differ.
+    pub(crate) provoked: Option<Halt>,
     submitted: BTreeMap<u64, NodeId>,
     /// The agreed chain, by height.
     chain: BTreeMap<u64, Hash>,
@@ -44,6 +49,8 @@ impl Model {
 
     fn see(&mut self, node: NodeId, event: &Event, cluster: &Cluster) -> Result<(), String> {
         match event {
+            Event::Halted(halt) if self.provoked == Some(*halt) => Ok(()),
+            _ if self.provoked == Some(Halt::Fork) => Ok(()),
             Event::Final { height, hash, commands } => self.on_final(node, *height, hash, commands),
             Event::Halted(halt) => Err(format!("{node} has halted: {halt:?}")),
             Event::Said(vote) => self.on_vote(node, vote),
@@ -120,6 +127,15 @@ pub(crate) fn watch(world: &mut World<Cluster>, cluster: &Cluster) {
             model.see(*node, event, &own)?;
         }
         Ok(())
+    });
+    world.invariant("a member votes only when it is active, and from its anchor on", |world| {
+        let Some(node) = world.touched() else { return Ok(()) };
+        let Some(member) = world.node(node).and_then(|node| node.honest()) else { return Ok(()) };
+        let standing = &member.standing;
+        let may_vote = standing.is_active() && member.height() >= standing.anchor().height;
+        (may_vote || !member.simplex.is_voting() || standing.halt().is_some())
+            .then_some(())
+            .ok_or(format!("{node} votes as {} at {}", standing.state_name(), member.height()))
     });
     world.invariant("what a node holds is bounded", |world| {
         let Some(node) = world.touched() else { return Ok(()) };

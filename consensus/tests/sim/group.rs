@@ -4,7 +4,6 @@ use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
 
 use aether_consensus::proto::{
     comparison::Halt,
-    member::Notes,
     pace::Pacing,
     record::Record,
     simplex::{Config, Fault},
@@ -17,16 +16,12 @@ use crate::{
     checks::Model,
     liar::{Byzantine, Kind},
     member::{In, Member, Out, Packet, Stored, key, validators},
-    standing::{Surroundings, decode_folder},
+    standing::{Order, Surroundings, read_notes},
 };
 
 /// The disk location of the log records.
 const LOG: &[u8] = b"log";
 const CHAIN: &[u8] = b"chain";
-const FOLDER: &[u8] = b"folder";
-
-/// The command with which an operator admits a node.
-pub(crate) const ADMIT: u64 = u64::MAX;
 
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -91,10 +86,10 @@ impl Cluster {
             (u64::from_be_bytes(height), Stored::decode(&group, bytes))
         });
         let model = self.model.borrow();
-        let folder = rows(FOLDER).next().map(|(_, bytes)| decode_folder(bytes));
+        let anchor = model.anchors.get(&boot.at.node).cloned().unwrap_or_default();
         let is_forgetful = model.forgetful == Some(boot.at.node);
         let surroundings = Surroundings {
-            notes: Notes { folder, ..Notes::default() },
+            notes: read_notes(boot, anchor),
             folder: Hash::from_bytes([u8::from(is_forgetful && model.is_copy); 32]),
             is_forgetful,
         };
@@ -134,8 +129,8 @@ impl Subject for Cluster {
     }
 
     fn command(&self, at: At, command: u64) -> In {
-        if command == ADMIT {
-            return In::Admit;
+        if let Some(order) = Order::of(command) {
+            return In::Order(order);
         }
         self.model.borrow_mut().submitted(at, command);
         In::Submit(command)
@@ -155,8 +150,8 @@ impl Subject for Cluster {
                 model.records += 1;
                 effects.put([LOG, &model.records.to_be_bytes()].concat(), bytes);
             }
-            Out::Folder(bytes) => {
-                effects.put(FOLDER.to_vec(), bytes);
+            Out::Note(location, bytes) => {
+                effects.put(location.to_vec(), bytes);
                 effects.sync();
             }
             Out::Halted(halt) => effects.observe(Event::Halted(halt)),

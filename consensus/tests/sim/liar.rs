@@ -315,7 +315,7 @@ impl Protocol for Byzantine {
                     twin.handle(now, In::Timeout);
                 }
             }),
-            In::Admit | In::Stored(..) | In::Disconnected(_) => {}
+            In::Order(_) | In::Stored(..) | In::Disconnected(_) => {}
             In::Connected(peer) => self.twins[0].handle(now, In::Connected(peer)),
         }
         self.work_off(now);

@@ -11,6 +11,7 @@ mod liar;
 mod member;
 mod raft;
 mod standing;
+mod states;
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use aether_sim::{Fault, Limits, NodeId, Run, Runner, Scenario, Schedule, World};
 
 use self::{
     checks::{has_converged, watch},
-    group::{ADMIT, Cluster},
+    group::Cluster,
     liar::Kind,
     member::{elect, replace},
 };
@@ -217,7 +218,7 @@ fn a_validator_that_lost_its_log_never_votes_twice() {
 #[test]
 fn a_group_that_grew_from_one_validator_survives_its_founders_disk() {
     let runner = runner("a_group_that_grew_from_one_validator_survives_its_founders_disk");
-    runner.sometimes(&["admitted", "abstained"]).run(|mut run| {
+    runner.sometimes(&["Waiting to Admitted", "abstained"]).run(|mut run| {
         let nodes = 4 + run.draw.below(4);
         let scenario = Scenario::draw(&mut run.draw, &limits(nodes));
         let cluster = Cluster::new(1, nodes - 1);
@@ -254,55 +255,6 @@ fn a_group_that_grew_from_one_validator_survives_its_founders_disk() {
         });
         world.finish()
     });
-}
-
-#[test]
-fn a_lone_validator_on_a_copy_signs_no_second_history() {
-    let names = ["a copy was the latest", "a forgotten vote was shown", "the operator admitted it"];
-    runner("a_lone_validator_on_a_copy_signs_no_second_history").sometimes(&names).run(
-        |mut run| {
-            let followers = 1 + run.draw.below(3);
-            let quiet = Limits { schedules: Vec::new(), ..limits(1 + followers) };
-            let scenario = Scenario::draw(&mut run.draw, &quiet);
-            let cluster = Cluster::new(1, followers);
-            let mut world = World::new(run, scenario, cluster.clone());
-            watch(&mut world, &cluster);
-            let validator = NodeId(0);
-            let settle = |world: &mut World<Cluster>, command| {
-                world.command(validator, command);
-                world.run_for(Duration::from_secs(5));
-                world.eventually("all have all", HOUR, |world| has_converged(world, &cluster));
-                world.run_for(Duration::from_secs(5));
-            };
-            // Each follower says something, so that it is remembered.
-            for node in 1..=followers {
-                world.command(NodeId(node), 100 + node as u64);
-            }
-            settle(&mut world, 1);
-            world.fault(Fault::Copy(validator));
-            let is_old = world.draw().chance(0.5);
-            if is_old {
-                settle(&mut world, 2);
-            }
-            cluster.model.borrow_mut().forgetful = Some(validator);
-            cluster.model.borrow_mut().is_copy = true;
-            (0..=followers).for_each(|node| world.fault(Fault::Crash(NodeId(node))));
-            world.fault(Fault::Restore { node: validator, but: Vec::new() });
-            world.fault(Fault::Start { node: validator, wiped: false });
-            world.command(validator, 3);
-            for node in (1..=followers).map(NodeId) {
-                let absence = world.draw().duration(Duration::ZERO..=Duration::from_secs(20));
-                world.run_for(absence);
-                world.fault(Fault::Start { node, wiped: false });
-            }
-            world.run_for(Duration::from_secs(60));
-            if is_old {
-                world.command(validator, ADMIT);
-            }
-            settle(&mut world, 4);
-            world.finish()
-        },
-    );
 }
 
 #[test]

@@ -19,10 +19,12 @@ use aether_consensus::proto::{
     uncommitted::{MIN_BACKLOG, Uncommitted},
 };
 use aether_core::{Domain, Hash, Protocol, PublicKey, SecretKey, Signature, Time};
-use aether_light::{Applied, Certificate, Evidence, GroupId, Validator, Validators, Verify, Vote};
+use aether_light::{
+    Applied, Certificate, Evidence, GroupId, Header, Validator, Validators, Verify, Vote,
+};
 use aether_sim::Boot;
 
-use crate::standing::Surroundings;
+use crate::standing::{Order, Surroundings};
 
 const ROOT: Domain = Domain::new("aether test state root v1");
 const SIGNATURE: Domain = Domain::new("aether test signature v1");
@@ -112,6 +114,8 @@ pub(crate) enum Packet {
     Commands(Vec<u64>),
     AskReport,
     Report(Report),
+    /// A final block that differs from the one in a report.
+    Signed(Header),
 }
 
 impl Packet {
@@ -120,6 +124,7 @@ impl Packet {
             Self::Simplex(message) => [&[0], &message.encode()[..]].concat(),
             Self::AskReport => vec![2],
             Self::Report(report) => [&[3], &report.encode()[..]].concat(),
+            Self::Signed(header) => [&[4], &header.encode()[..]].concat(),
             Self::Commands(commands) => {
                 let bytes = commands.iter().flat_map(|command| command.to_be_bytes());
                 [1].into_iter().chain(bytes).collect()
@@ -135,6 +140,7 @@ impl Packet {
             )),
             (2, _) => Some(Self::AskReport),
             (3, report) => Report::decode(report).ok().map(Self::Report),
+            (4, header) => Header::decode(header).ok().map(Self::Signed),
             _ => None,
         }
     }
@@ -145,8 +151,7 @@ impl Packet {
 pub(crate) enum In {
     Packet(usize, Packet),
     Submit(u64),
-    /// The operator admits the member.
-    Admit,
+    Order(Order),
     Timeout,
     /// The epoch and view up to which blocks are stored.
     Stored(u64, u64),
@@ -157,8 +162,8 @@ pub(crate) enum In {
 #[derive(Debug)]
 pub(crate) enum Out {
     Persist(Vec<u8>),
-    /// The note of the trusted folder.
-    Folder(Vec<u8>),
+    /// A note of the member about itself, with its disk location.
+    Note(&'static [u8], Vec<u8>),
     Halted(Halt),
     Store {
         height: u64,
@@ -280,6 +285,7 @@ pub(crate) struct Member {
     pub(crate) key: PublicKey,
     pub(crate) nodes: usize,
     pub(crate) standing: member::Member,
+    pub(crate) last_state: &'static str,
     pub(crate) comparison: Comparison,
     pub(crate) ask_at: Time,
     /// The nodes that have sent anything in this run.
@@ -342,6 +348,7 @@ impl Member {
             key,
             nodes: boot.nodes,
             standing,
+            last_state: "start",
             ask_at: boot.at.now,
             heard: BTreeSet::new(),
             chain: Vec::new(),
@@ -363,6 +370,7 @@ impl Member {
         for stored in chain {
             member.apply(stored);
         }
+        member.note_transition();
         member
     }
 
@@ -434,8 +442,10 @@ impl Member {
 
     /// Passes an input to the protocol and carries out its outputs.
     fn run(&mut self, now: Time, input: Input) {
-        self.simplex.handle(now, input);
-        self.drain(now);
+        if self.standing.halt().is_none() {
+            self.simplex.handle(now, input);
+            self.drain(now);
+        }
     }
 
     pub(crate) fn drain(&mut self, now: Time) {
@@ -473,6 +483,9 @@ impl Member {
 
     fn act(&mut self, now: Time, output: Output) {
         match output {
+            _ if self.standing.halt().is_some() => {}
+            Output::Finalized { block, .. }
+                if !self.standing.accepts_final(&self.config, block.header()) => {}
             Output::Persist(record) => {
                 if matches!(record, Record::Abstain { .. }) {
                     self.outputs.push_back(Out::Sometimes("abstained"));
@@ -635,7 +648,7 @@ impl Protocol for Member {
             self.heard.insert(key(*from));
         }
         match input {
-            In::Admit => self.force_admission(now),
+            In::Order(order) => self.obey(now, order),
             In::Packet(from, Packet::Simplex(message)) => {
                 let from = self.peer(from);
                 if let Message::Vote(signed) | Message::Proposal { vote: signed, .. } = &message {
@@ -654,13 +667,14 @@ impl Protocol for Member {
                 self.output_when_logged(Out::Send(from, Packet::Report(self.report())));
             }
             In::Packet(from, Packet::Report(report)) => self.on_report(now, from, report),
+            In::Packet(_, Packet::Signed(header)) => self.on_signed(&header),
             In::Submit(command) => {
                 self.pool.insert(command);
                 self.tell(now);
                 self.work(now);
             }
             In::Timeout => {
-                self.ask_for_reports(now);
+                self.ask_if_due(now);
                 if self.resend_at.is_some_and(|at| now >= at) {
                     self.resend_at = None;
                     if !self.pool.is_empty() {
@@ -688,11 +702,9 @@ impl Protocol for Member {
     }
 
     fn poll_timeout(&self) -> Option<Time> {
+        let protocol = self.simplex.poll_timeout().filter(|_| self.standing.halt().is_none());
         let held = self.uncommitted.poll_timeout();
         let ask = self.next_question();
-        [self.simplex.poll_timeout(), held, ask, self.resend_at, self.write]
-            .into_iter()
-            .flatten()
-            .min()
+        [protocol, held, ask, self.resend_at, self.write].into_iter().flatten().min()
     }
 }
