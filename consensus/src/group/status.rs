@@ -5,7 +5,11 @@ use std::time::Duration;
 use aether_core::{Hash, PublicKey};
 use aether_light::Validators;
 
-use crate::{comparison::proto::Halt, elections::proto::ballots::Motion, error::SubmitError};
+use crate::{
+    comparison::proto::{Activity, Halt},
+    elections::proto::ballots::Motion,
+    error::SubmitError,
+};
 
 /// The status of a group, as seen by one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +79,28 @@ pub struct Progress {
     pub is_waiting_for_disk: bool,
     /// Whether [barriers](crate::Group::barrier) find this member cut off, although it has links.
     pub is_unanswered: bool,
+}
+
+impl Progress {
+    /// Returns what the member tells its peers that it does.
+    pub(super) const fn activity(
+        &self,
+        is_validator: bool,
+        has_quorum: bool,
+        is_voting: bool,
+    ) -> Activity {
+        match self.halt {
+            Some(halt) => Activity::Halted(halt),
+            None if self.is_waiting_for_disk => Activity::WaitingForDisk,
+            None if self.behind_by.is_some() => Activity::CatchingUp,
+            None if !is_validator => Activity::Following,
+            None if self.is_unadmitted => Activity::Unadmitted,
+            None if self.is_abstaining => Activity::Abstaining,
+            None if !has_quorum => Activity::CutOff,
+            None if is_voting => Activity::Voting,
+            None => Activity::Starting,
+        }
+    }
 }
 
 impl Status {

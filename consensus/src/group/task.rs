@@ -2,15 +2,32 @@
 //!
 //! A single thread owns all state. Protocol outputs take effect in order: those that follow a log
 //! record wait until it is synced, while the protocol keeps running.
+//!
+//! The driver passes events between parts that own their state. These are its own:
+//!
+//! | part | owns |
+//! |---|---|
+//! | [`VoteLog`] | the records on their way to disk, and the actions that wait for them |
+//! | [`Unlogged`] | the final blocks that wait for their records |
+//! | [`ChainWriter`] | the commits of applied blocks |
+//! | [`Archive`] | which old blocks to keep, and the search for missed ones |
+//! | [`Proposals`] | the proposals whose commands have not all arrived |
+//! | [`ProposalPacing`] | when this leader builds its block |
+//! | [`Sending`] | when commands are sent, and sent again |
+//! | [`Readers`] | the requests that wait for a later block |
+//! | [`Timekeeper`] | the time of new blocks |
+//! | [`Lag`] | for how long no block has come |
 
 mod anchoring;
 mod archive;
 pub(super) mod barriers;
 mod catch_up;
-mod dissemination;
+mod chain_writer;
+mod commands;
 mod finalized;
-mod followers;
 mod frames;
+mod lag;
+mod older_peers;
 mod opening;
 mod outputs;
 mod persistence;
@@ -22,9 +39,13 @@ mod readers;
 mod replay;
 mod reports;
 pub(super) mod requests;
+mod sending;
+mod serving;
 mod standing;
 mod time;
+mod timekeeper;
 mod timers;
+mod unlogged;
 mod vote_log;
 
 use std::time::Duration;
@@ -32,7 +53,7 @@ use std::time::Duration;
 use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature};
 use aether_light::{Genesis, Strict, Verify};
 use aether_mesh::{Clock, Node};
-use aether_store::{CommitError, Store};
+use aether_store::{Batch, CommitError, Durability, Store};
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
@@ -41,18 +62,19 @@ use tokio_util::sync::DropGuard;
 
 pub(super) use self::opening::start;
 use self::{
-    archive::Search,
+    archive::Archive,
     barriers::Reads,
-    dissemination::Sending,
-    finalized::Unlogged,
-    persistence::{ChainWriter, Unsynced, next_commit},
+    chain_writer::{ChainWriter, OnCommit},
+    lag::Lag,
     probe::Probe,
     proposal_pacing::ProposalPacing,
     proposals::Proposals,
     readers::Readers,
     reports::Reporting,
     requests::Request,
-    time::Timekeeper,
+    sending::Sending,
+    timekeeper::Timekeeper,
+    unlogged::Unlogged,
     vote_log::VoteLog,
 };
 use super::{
@@ -75,10 +97,6 @@ use crate::{
 
 /// The interval for rechecking overdue commands and blocks that arrived early.
 const TICK: Duration = Duration::from_secs(1);
-/// The age at which a pending command is sent again, in case the peers' pools were full. A busy
-/// group takes a few seconds to finalize a command, and cannot afford to receive every command
-/// twice.
-const RESEND_AFTER: Duration = Duration::from_secs(5);
 /// The capacity of the link event channel.
 const MAX_EVENTS: usize = 1024;
 
@@ -127,11 +145,8 @@ struct Driver {
     sending: Sending,
     /// The time at which to try again to apply the finalized blocks.
     stalled_until: Option<Instant>,
-    /// The height at which this member lacks later final blocks, and since when.
-    behind_since: Option<(u64, Instant)>,
-    /// The same for waiting for the next block to become final.
-    waiting_since: Option<(u64, Instant)>,
-    search: Option<Search>,
+    lag: Lag,
+    archive: Archive,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
     member: Member,
@@ -173,10 +188,12 @@ impl Driver {
             tokio::select! {
                 biased;
                 () = &mut stopping => break,
-                result = next_commit(&mut self.log.commits) => self.on_log_synced(result),
-                result = next_commit(&mut self.writer.commits) => self.on_committed(result),
+                result = self.log.synced() => self.on_log_synced(result),
+                result = self.writer.committed() => self.on_committed(result),
                 done = self.snapshots.next() => self.on_snapshot(done),
-                request = flushes.next() => self.flush(request),
+                request = flushes.next() => {
+                    self.commit(Batch::new(), Durability::Buffered, OnCommit::Flushed(request));
+                }
                 event = events.recv(), if !is_others_turn || requests.is_empty() => match event {
                     Some(event) => {
                         self.on_event(event);
@@ -231,7 +248,7 @@ impl Driver {
         self.commit_records();
         self.finish_writing().await;
         self.snapshots.stop();
-        if let Some(Unsynced { view, .. }) = self.writer.unsynced.take() {
+        if let Some(view) = self.writer.take_unsynced() {
             self.sync(view, false);
             self.drain_outputs();
         }

@@ -6,6 +6,7 @@ use aether_core::PublicKey;
 
 use super::Execution;
 use crate::{
+    comparison::proto::{Activity, Report},
     execution::{
         machine::View,
         quorum_rules::proto::{FIRST_BLOCK_MARK, QuorumRules},
@@ -14,8 +15,16 @@ use crate::{
 };
 
 impl Execution {
-    /// Notes the rules that members have reported. `me` is this member's key.
-    pub(crate) fn note_rules(&mut self, me: PublicKey, mut reported: BTreeMap<PublicKey, u64>) {
+    /// Notes the rules of the validators that would vote on a proposal. `me` is this member's key.
+    pub(crate) fn note_rules<'a>(
+        &mut self,
+        me: PublicKey,
+        reports: impl Iterator<Item = (&'a PublicKey, &'a Report)>,
+    ) {
+        let mut reported: BTreeMap<PublicKey, u64> = reports
+            .filter(|(_, report)| matches!(report.activity, Activity::Voting | Activity::Starting))
+            .map(|(key, report)| (*key, report.rules))
+            .collect();
         reported.insert(me, self.machine.rules());
         let validators = self.elections.validators();
         let rules = |index| reported.get(&validators.get(index)?.key).copied();

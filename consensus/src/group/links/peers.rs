@@ -8,7 +8,7 @@ use aether_mesh::{PeerId, identity::peer_id};
 use tokio_util::bytes::Bytes;
 
 use super::Link;
-use crate::simplex::proto::replica::{Peer, To};
+use crate::simplex::proto::replica::{Config, Peer, To};
 
 /// The maximum number of links to followers.
 const MAX_FOLLOWERS: usize = 64;
@@ -110,6 +110,27 @@ impl Peers {
 
     pub(crate) fn is_linked(&self, peer: Peer) -> bool {
         self.links.contains_key(&peer)
+    }
+
+    /// Whether this member and the linked validators have the stake of a quorum.
+    pub(crate) fn has_quorum(&self, config: &Config) -> bool {
+        self.has_quorum_of(config, |_| true)
+    }
+
+    /// Like [`has_quorum`](Self::has_quorum), with only the linked validators that count.
+    pub(crate) fn has_quorum_of(&self, config: &Config, counts: impl Fn(Peer) -> bool) -> bool {
+        let is_there = |index| {
+            let peer = Peer::validator(index);
+            config.me == Some(index) || (self.is_linked(peer) && counts(peer))
+        };
+        let there = (0..).zip(config.validators.iter()).filter(|(index, _)| is_there(*index));
+        there.map(|(_, validator)| validator.stake).sum::<u64>() >= config.validators.quorum()
+    }
+
+    /// Any node can link as a follower, so its word counts only while no validator is linked.
+    pub(crate) fn may_vouch(&self, peer: &PublicKey) -> bool {
+        let is_validator = |key: &PublicKey| self.validators.contains_key(key);
+        is_validator(peer) || !self.keys().any(|key| is_validator(&key))
     }
 
     /// Returns the number of a peer that is linked.

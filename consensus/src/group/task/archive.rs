@@ -11,14 +11,14 @@
 
 use std::time::Duration;
 
-use super::Driver;
+use aether_store::Batch;
+
 use crate::{
-    group::links,
-    simplex::proto::{
-        message::Message,
-        replica::{Peer, To},
-    },
-    snapshots::Offer,
+    execution::executor::Execution,
+    group::links::Peers,
+    simplex::proto::replica::Config,
+    snapshots::{Offer, Snapshots},
+    storage::chain::Chain,
 };
 
 /// The number of ticks without a new block after which an archive node accepts a snapshot.
@@ -26,7 +26,7 @@ const MAX_IDLE_TICKS: u32 = 10;
 
 /// The state of an archive node that has been offered a snapshot.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Search {
+struct Search {
     /// This member's height when it last received an offer.
     height: u64,
     /// The number of ticks spent at that height while a quorum was connected.
@@ -56,55 +56,91 @@ impl Search {
     }
 }
 
-impl Driver {
+/// Which old blocks a member keeps, and its search for those that it has missed.
+pub(super) struct Archive {
+    keeps_all: bool,
+    /// For how long the state machine keeps local rows, if it has any.
+    local_history: Option<Duration>,
+    search: Option<Search>,
+}
+
+impl Archive {
+    pub(super) const fn new(keeps_all: bool, local_history: Option<Duration>) -> Self {
+        Self { keeps_all, local_history, search: None }
+    }
+
     /// Whether to decline a snapshot, because a peer may have the blocks.
-    pub(super) fn waits_for_blocks(&mut self, offer: &Offer) -> bool {
-        let height = self.chain.height();
-        let has_blocks = height > self.chain.base_height();
+    pub(super) fn declines(&mut self, offer: &Offer, chain: &Chain) -> bool {
+        let has_blocks = chain.height() > chain.base_height();
         let offered = offer.finality.headers.first().map_or(0, |header| header.time);
-        let behind = Duration::from_millis(offered.saturating_sub(self.chain.newest().0.time));
-        let wants_blocks = (self.options.archives && has_blocks)
-            || self.execution.local_history().is_some_and(|kept| behind <= kept);
+        let behind = Duration::from_millis(offered.saturating_sub(chain.newest().0.time));
+        let wants_blocks =
+            (self.keeps_all && has_blocks) || self.local_history.is_some_and(|kept| behind <= kept);
         if !wants_blocks {
             return false;
         }
         let search = self.search.get_or_insert_default();
         search.needs_no_quorum |= !offer.handovers.is_empty() || !has_blocks;
-        search.on_offer(height)
+        search.on_offer(chain.height())
     }
 
-    pub(super) fn search_on_tick(&mut self) {
-        self.search.take_if(|search| search.height != self.chain.height());
-        let (set, is_deaf) = (&self.config.validators, self.is_behind());
-        let Some(search) = self.search.as_mut().filter(|_| !is_deaf) else { return };
-        let linked = self.peers.linked().0.into_iter().chain(self.config.me);
-        let has_quorum = linked.map(|index| set.stake(index)).sum::<u64>() >= set.quorum()
-            || (search.needs_no_quorum && self.peers.first().is_some());
+    /// Returns whether to ask all peers for the block after `height`.
+    pub(super) fn on_tick(&mut self, height: u64, peers: &Peers, config: &Config) -> bool {
+        self.search.take_if(|search| search.height != height);
+        let Some(search) = &mut self.search else { return false };
+        let has_quorum =
+            peers.has_quorum(config) || (search.needs_no_quorum && peers.first().is_some());
         if has_quorum && search.ticks == MAX_IDLE_TICKS {
-            tracing::warn!(group = %self.config.group, height = search.height,
+            tracing::warn!(group = %config.group, height,
                 "no peer has the next block: a snapshot will replace the local blocks");
         }
-        if search.on_tick(has_quorum) {
-            self.ask_for_blocks(To::Everybody);
-        }
+        search.on_tick(has_quorum)
     }
 
-    /// Continues the search with a peer that has sent new blocks.
-    pub(super) fn search_on_blocks(&mut self, from: Peer) {
-        if self.search.is_some_and(|search| search.is_asking) {
-            self.ask_for_blocks(To::Peer(from));
-        }
+    /// Whether to ask a peer that has sent blocks for more.
+    pub(super) fn is_asking(&self) -> bool {
+        self.search.is_some_and(|search| search.is_asking)
     }
 
-    pub(super) fn ask_for_blocks(&mut self, to: To) {
-        let range = Message::Range { after: self.simplex.tip().height };
-        self.send(to, links::frame(links::MESSAGE, &range.encode()));
+    /// Prunes some old blocks that are no longer served, since peers that lack them get a snapshot
+    /// instead. Returns whether any were pruned.
+    pub(super) fn prune(
+        &self,
+        chain: &mut Chain,
+        execution: &Execution,
+        snapshots: &Snapshots,
+        batch: &mut Batch,
+    ) -> bool {
+        let base = chain.base_height();
+        if let Some(agreed) = execution.checkpoints().agreed()
+            && agreed.before > base
+            && let Some(until) = self.prunable_until(chain.newest().0.time)
+            && snapshots.has(&agreed.snapshot)
+            && let Err(error) = chain.prune(agreed.before, until, batch)
+        {
+            tracing::error!(%error, "failed to prune old blocks");
+        }
+        chain.base_height() > base
+    }
+
+    /// Returns the time up to which blocks may be pruned, or `None` if all are kept.
+    fn prunable_until(&self, newest: u64) -> Option<u64> {
+        let kept = self.local_history.and_then(|kept| kept.as_millis().try_into().ok());
+        (!self.keeps_all).then(|| kept.map_or(u64::MAX, |kept| newest.saturating_sub(kept)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blocks_are_kept_for_as_long_as_the_local_history() {
+        let second = Some(Duration::from_secs(1));
+        assert_eq!(Archive::new(true, second).prunable_until(5000), None);
+        assert_eq!(Archive::new(false, second).prunable_until(5000), Some(4000));
+        assert_eq!(Archive::new(false, None).prunable_until(5000), Some(u64::MAX));
+    }
 
     #[test]
     fn an_archive_gives_up_only_after_it_has_asked_a_quorum_in_vain() {

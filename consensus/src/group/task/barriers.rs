@@ -7,6 +7,7 @@ use std::sync::{
 
 use aether_core::PublicKey;
 use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio_util::bytes::Bytes;
 
 use super::Driver;
 use crate::{
@@ -56,7 +57,7 @@ impl Drop for Reads {
 impl Driver {
     pub(super) fn on_barrier_frame(&mut self, from: Peer, bytes: &[u8]) {
         match (Message::decode(bytes), self.peers.key(from)) {
-            (Ok(Some(Message::Passed { .. })), Some(key)) if !self.may_vouch(&key) => {}
+            (Ok(Some(Message::Passed { .. })), Some(key)) if !self.peers.may_vouch(&key) => {}
             (Ok(Some(message)), Some(key)) if self.member.halt().is_none() => {
                 self.reads.barriers.on_message(key, message);
             }
@@ -65,19 +66,15 @@ impl Driver {
         }
     }
 
-    /// Any node can link as a follower, so its word counts only while no validator is linked.
-    fn may_vouch(&self, peer: &PublicKey) -> bool {
-        let is_validator = |key: &PublicKey| self.config.validators.index(key).is_some();
-        is_validator(peer) || !self.peers.keys().any(|key| is_validator(&key))
-    }
-
     /// Answers the callers and peers whose barriers are due.
     pub(super) fn serve_barriers(&mut self) {
         let height = self.execution.state().0;
         let is_serving = self.check_serving().is_ok();
         if !is_serving {
-            let result =
-                self.check_state().map(|()| Barrier { height, freshness: Freshness::CutOff });
+            let result = self
+                .member
+                .check_state()
+                .map(|()| Barrier { height, freshness: Freshness::CutOff });
             self.reads.barriers.take_callers().for_each(|reply| drop(reply.send(result.clone())));
         }
         let now = self.clock.now();
@@ -98,11 +95,11 @@ impl Driver {
         self.reads.lone_height.set(standing.voted.filter(|voted| is_alone && *voted == height));
         for output in self.reads.barriers.poll(now, &standing) {
             match output {
-                Output::ToValidators(message) => self.send_barrier(To::Validators, message),
-                Output::ToEverybody(message) => self.send_barrier(To::Everybody, message),
+                Output::ToValidators(message) => self.send(To::Validators, frame(message)),
+                Output::ToEverybody(message) => self.send(To::Everybody, frame(message)),
                 Output::ToPeer(key, message) => {
                     if let Some(peer) = self.peers.linked_number(&key) {
-                        self.send_barrier(To::Peer(peer), message);
+                        self.send(To::Peer(peer), frame(message));
                     }
                 }
                 Output::RequestBlock => self.request_block(),
@@ -114,10 +111,6 @@ impl Driver {
         }
     }
 
-    fn send_barrier(&mut self, to: To, message: Message) {
-        self.send(to, links::frame(links::BARRIER, &message.encode()));
-    }
-
     fn voted_height(&self) -> Option<u64> {
         let voted = self.simplex.voted_height()?;
         // An only validator's votes for a block leave it in the step in which it applies the block.
@@ -126,14 +119,9 @@ impl Driver {
     }
 
     fn reach(&self) -> Reach {
-        let set = &self.config.validators;
-        let answering = (0..).zip(set.iter()).filter(|(index, _)| {
-            let peer = Peer::validator(*index);
-            self.config.me == Some(*index) || (self.peers.is_linked(peer) && !self.is_older(peer))
-        });
-        if answering.map(|(_, validator)| validator.stake).sum::<u64>() >= set.quorum() {
+        if self.peers.has_quorum_of(&self.config, |peer| !self.is_older(peer)) {
             Reach::Quorum
-        } else if self.is_linked_to_quorum() {
+        } else if self.peers.has_quorum(&self.config) {
             Reach::OlderQuorum
         } else if self.config.me.is_none() && self.peers.has_any_greeted() {
             Reach::Few
@@ -159,4 +147,8 @@ impl Driver {
         }
         self.drain_outputs();
     }
+}
+
+fn frame(message: Message) -> Bytes {
+    links::frame(links::BARRIER, &message.encode())
 }

@@ -1,17 +1,13 @@
-//! Catch-up: serving blocks and snapshots to lagging peers, installing snapshots, and entering the
-//! next epoch.
+//! Catch-up: asking for blocks, building and installing snapshots, and entering the next epoch.
 
 use std::time::Duration;
 
-use aether_light::Handover;
 use aether_store::{Batch, Durability};
-use tokio_util::bytes::Bytes;
 
-use super::{Driver, persistence::OnCommit};
+use super::{Driver, chain_writer::OnCommit};
 use crate::{
     comparison::proto::Halt,
     env::now,
-    error::OpenError,
     execution::{replies::Completion, subscriber::Subscriber},
     group::links,
     simplex::proto::{
@@ -26,80 +22,24 @@ use crate::{
 /// The delay before a failed snapshot build is retried.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
-/// The limit on outgoing bytes that wait for a log sync. Above it, catch-up requests are ignored,
-/// and peers retry them.
-const MAX_UNSENT: usize = 16 << 20;
-
 /// The maximum time spent pruning per tick.
 const MAX_PRUNING: Duration = Duration::from_millis(50);
 
 impl Driver {
-    /// Answers a peer at height `after` with the next blocks, and with a snapshot offer if it is
-    /// behind the second-latest checkpoint. A peer without any block gets only the offer, unless
-    /// it may want the blocks for its local history.
-    pub(super) fn serve(&mut self, to: Peer, after: u64) -> Result<(), OpenError> {
-        if self.log.unsent_bytes() > MAX_UNSENT {
-            return Ok(());
-        }
-        let mut offer = self.offer(after)?;
-        if let Some(offer) = offer.take_if(|_| after == 0) {
-            self.send_logged(To::Peer(to), offer);
-            if self.execution.local_history().is_none() {
-                return Ok(());
-            }
-        }
-        let chunk = self.chain.chunk(after);
-        if let Ok(Some(chunk)) = &chunk {
-            let chunk = Message::Chunk(chunk.clone()).encode();
-            self.send_logged(To::Peer(to), links::frame(links::MESSAGE, &chunk));
-        }
-        if let Some(offer) = offer {
-            self.send_logged(To::Peer(to), offer);
-        }
-        chunk.map(drop)
-    }
-
-    fn offer(&self, after: u64) -> Result<Option<Bytes>, OpenError> {
-        if let Some(agreed) = self.execution.checkpoints().agreed()
-            && (after <= agreed.before || after < self.chain.base_height())
-            && self.snapshots.has(&agreed.snapshot)
-            && let Some(finality) = self.chain.finality(agreed.named)?
-        {
-            let handovers = self.chain.handovers(after)?;
-            let handovers = handovers.into_iter();
-            let until = |it: &Handover| it.header.height < agreed.named;
-            let handovers = handovers.take_while(until).collect();
-            let offer = Offer { size: agreed.size, handovers, finality }.encode();
-            if offer.len() < links::MAX_FRAME {
-                return Ok(Some(links::frame(links::OFFER, &offer)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Prunes some old blocks that are no longer served, since peers that lack them get a snapshot
-    /// instead. Returns whether any were pruned.
-    pub(super) fn prune(&mut self) -> bool {
-        let Some(agreed) = self.execution.checkpoints().agreed() else { return false };
-        let base = self.chain.base_height();
-        if self.options.archives || agreed.before <= base || !self.snapshots.has(&agreed.snapshot) {
-            return false;
-        }
-        // Only an archive keeps its blocks for ever.
-        let kept = self.execution.local_history().and_then(|kept| kept.as_millis().try_into().ok());
-        let expired = kept.map_or(u64::MAX, |kept| self.chain.newest().0.time.saturating_sub(kept));
-        if let Err(error) = self.chain.prune(agreed.before, expired, &mut self.writer.batch) {
-            tracing::error!(%error, group = %self.config.group, "failed to prune old blocks");
-        }
-        self.chain.base_height() > base
+    pub(super) fn ask_for_blocks(&mut self, to: To) {
+        let range = Message::Range { after: self.simplex.tip().height };
+        self.send(to, links::frame(links::MESSAGE, &range.encode()));
     }
 
     /// Prunes old blocks on a timer. Pruning after each new block can leave a backlog, for example
     /// on a former archive node in an idle group.
     pub(super) fn prune_backlog(&mut self) {
         let until = now() + MAX_PRUNING;
-        if self.member.halt().is_none() && !self.is_behind() && self.prune() {
-            while now() < until && self.prune() {}
+        let may_write = self.member.halt().is_none() && !self.is_behind();
+        let Self { archive, chain, execution, snapshots, writer, .. } = self;
+        let mut prune = || archive.prune(chain, execution, snapshots, writer.batch());
+        if may_write && prune() {
+            while now() < until && prune() {}
             self.sync(self.chain.newest().0.view, false);
         }
     }
@@ -123,7 +63,7 @@ impl Driver {
         let first = offer.handovers.first().map(|handover| &handover.finalization);
         self.simplex.note_certified(first.unwrap_or(&offer.finality.finalization).vote());
         self.weigh_evidence();
-        if !self.waits_for_blocks(&offer) {
+        if !self.archive.declines(&offer, &self.chain) {
             self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
         }
     }
@@ -133,8 +73,8 @@ impl Driver {
             self.snapshots.on_fetched();
             let can_install = self.member.halt().is_none() && self.stalled_until.is_none();
             match result {
-                Ok(_) if can_install && !self.waits_for_blocks(&offer) => self.install(&offer),
-                Ok(_) => {}
+                Ok(_) if !can_install || self.archive.declines(&offer, &self.chain) => {}
+                Ok(_) => self.install(&offer),
                 Err(error) => tracing::warn!(%error, "failed to fetch a snapshot"),
             }
         }
@@ -161,7 +101,7 @@ impl Driver {
     /// Starts building the snapshot that is due, once the state at its height is on disk.
     pub(super) fn build_snapshot(&mut self) {
         let wanted = self.execution.checkpoints().wanted();
-        let wanted = wanted.filter(|height| *height <= self.writer.written_through);
+        let wanted = wanted.filter(|height| *height <= self.writer.written());
         if let Some(height) = wanted
             && !self.snapshots.is_building()
             && self.member.halt().is_none()
@@ -178,7 +118,8 @@ impl Driver {
         written: u64,
     ) -> Result<(), Box<dyn std::error::Error>> {
         self.store.commit(Batch::new(), Durability::Buffered).wait()?;
-        (self.writer.written_through, self.snapshots.retry_at) = (written, now());
+        self.writer.on_written(written);
+        self.snapshots.retry_at = now();
         self.build_snapshot();
         match self.snapshots.wait() {
             Some((at, meta)) => {
@@ -219,7 +160,8 @@ impl Driver {
             return self.fail(Halt::Failure, "failed to load the state from a snapshot", &error);
         }
         let (tip, _) = self.chain.newest();
-        (self.writer.written_through, self.writer.unsynced) = (tip.height, None);
+        self.writer.on_written(tip.height);
+        self.writer.take_unsynced();
         tracing::info!(group = %self.config.group, height = tip.height,
             "caught up from a snapshot");
         let gaps = self.execution.subscribers.iter_mut().filter_map(Subscriber::on_gap);

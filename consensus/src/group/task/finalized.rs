@@ -4,11 +4,11 @@
 //! the build fails, for example on a full disk, the member stalls: it ignores its peers, answers
 //! local queries, and retries.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use aether_light::Certificate;
 
-use super::{Driver, vote_log::Held};
+use super::{Driver, unlogged::BLOCK_OVERHEAD, vote_log::Held};
 use crate::{
     env::now, execution::replies::Completion, simplex::proto::block::Block,
     storage::chain::StoredBlock,
@@ -17,41 +17,13 @@ use crate::{
 /// The delay before a stalled member tries again.
 const STALL_RETRY: Duration = Duration::from_secs(3);
 
-/// What a block counts against limits in bytes beside its length, so that empty ones count too.
-const BLOCK_OVERHEAD: usize = 4096;
-/// The bytes of final blocks that may wait for the log before the member ignores its peers.
-const MAX_UNLOGGED: usize = 32 << 20;
-
-/// The final blocks whose records are not synced yet.
-#[derive(Default)]
-pub(super) struct Unlogged {
-    blocks: VecDeque<(Arc<Block>, Option<Certificate>)>,
-    bytes: usize,
-}
-
-impl Unlogged {
-    pub(super) fn blocks(&self) -> impl Iterator<Item = &Arc<Block>> {
-        self.blocks.iter().map(|(block, _)| block)
-    }
-
-    /// Extends the ancestors that the protocol names by those that only it knows to be final.
-    pub(super) fn before(&self, ancestors: Vec<Arc<Block>>) -> Vec<Arc<Block>> {
-        self.blocks().cloned().chain(ancestors).collect()
-    }
-
-    pub(super) const fn is_full(&self) -> bool {
-        self.bytes > MAX_UNLOGGED
-    }
-}
-
 impl Driver {
     pub(super) fn on_finalized(&mut self, block: Arc<Block>, finalization: Option<Certificate>) {
         if !self.member.accepts_final(&self.config, block.header()) {
             return self.drain_member();
         }
         let certified = finalization.as_ref().map(|_| block.header().height);
-        self.unlogged.bytes += block.len() + BLOCK_OVERHEAD;
-        self.unlogged.blocks.push_back((block, finalization));
+        self.unlogged.push(block, finalization);
         if let Some(height) = certified {
             self.when_logged(Held::Apply(height));
         }
@@ -59,10 +31,7 @@ impl Driver {
 
     /// Applies the blocks up to `height`, which the log now has.
     pub(super) fn on_durable(&mut self, height: u64) {
-        let count =
-            self.unlogged.blocks().take_while(|block| block.header().height <= height).count();
-        for (block, finalization) in self.unlogged.blocks.drain(..count) {
-            self.unlogged.bytes -= block.len() + BLOCK_OVERHEAD;
+        while let Some((block, finalization)) = self.unlogged.pop_through(height) {
             // A snapshot may have overtaken the block.
             if block.header().height > self.chain.height() && self.member.halt().is_none() {
                 self.chain.push(block, finalization);
@@ -85,10 +54,10 @@ impl Driver {
                 self.chain.put_back(blocks.split_off(at));
                 break;
             }
-            let applied =
-                self.execution.check_root(stored.block.header(), &self.chain).and_then(|()| {
-                    self.execution.apply(stored, &mut self.writer.batch, &mut self.pool)
-                });
+            let applied = self
+                .execution
+                .check_root(stored.block.header(), &self.chain)
+                .and_then(|()| self.execution.apply(stored, self.writer.batch(), &mut self.pool));
             match applied {
                 Ok(mut answers) => done.append(&mut answers),
                 Err(error) => return self.on_apply_error(&error),
@@ -105,15 +74,15 @@ impl Driver {
             self.snapshots.retain_only(self.execution.checkpoints().newest());
         }
         let bytes = blocks.iter().map(|stored| stored.block.len() + BLOCK_OVERHEAD).sum::<usize>();
-        self.writer.schedule_sync(last.view, bytes);
-        self.prune();
+        self.writer.schedule_sync(now(), last.view, bytes);
+        self.archive.prune(&mut self.chain, &self.execution, &self.snapshots, self.writer.batch());
         let wanted = self.execution.checkpoints().wanted();
-        if wanted.is_some_and(|height| height > self.writer.written_through) {
+        if wanted.is_some_and(|height| height > self.writer.written()) {
             self.write();
         }
         if last.block.header().next.is_some() {
             // Sync now: the next epoch's records replace this epoch's in the log.
-            self.writer.unsynced = None;
+            self.writer.take_unsynced();
             self.sync(last.view, true);
         }
         self.wants_block = false;

@@ -17,7 +17,7 @@ use crate::{
         compact::Compact,
         item::Item,
         message::Message,
-        replica::{Input, Peer, To, WINDOW},
+        replica::{Input, Peer, To},
     },
     snapshots::Offer,
 };
@@ -140,7 +140,7 @@ impl Driver {
             {
                 return;
             }
-            Message::Proposal { vote, block } if self.is_far(block.header().height) => {
+            Message::Proposal { vote, block } if self.simplex.is_far(block.header().height) => {
                 message = Message::Vote(vote);
             }
             Message::Block(block) => message = self.proposals.on_block(from, block),
@@ -150,7 +150,9 @@ impl Driver {
         self.step(Input::Message { from, message });
         self.weigh_evidence();
         if is_chunk && self.simplex.tip().height > height {
-            self.search_on_blocks(from);
+            if self.archive.is_asking() {
+                self.ask_for_blocks(To::Peer(from));
+            }
             self.ask_for_anchor(To::Peer(from));
         }
     }
@@ -162,19 +164,13 @@ impl Driver {
         // in another epoch.
         let is_own = from == Peer::validator(vote.signer)
             && self.config.validators.get(vote.signer).is_some();
-        let message = match is_own && !self.is_far(compact.header.height) {
+        let message = match is_own && !self.simplex.is_far(compact.header.height) {
             true => self.proposals.on_compact(from, compact, &self.pool),
             false => Some(Message::Vote(vote)),
         };
         if let Some(message) = message {
             self.step(Input::Message { from, message });
         }
-    }
-
-    /// Whether a proposal is too far ahead to buffer: a member that is catching up would have to
-    /// keep every new block until it reached them.
-    fn is_far(&self, height: u64) -> bool {
-        self.simplex.is_behind() && height > self.simplex.tip().height.saturating_add(WINDOW)
     }
 
     /// Closes the link to a peer that violated the protocol. The peer may reconnect.

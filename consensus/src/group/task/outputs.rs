@@ -2,7 +2,11 @@
 
 use aether_core::Protocol as _;
 
-use super::{Driver, proposal_pacing::BuildRequest};
+use super::{
+    Driver,
+    proposal_pacing::BuildRequest,
+    serving::{catch_up_frames, pushed_proposals},
+};
 use crate::{
     env::{now, wall},
     execution::executor::VerifyRequest,
@@ -52,12 +56,17 @@ impl Driver {
             _ if self.member.halt().is_some() => {}
             Output::Persist(record) => {
                 self.absences.on_record(&self.simplex, &record);
-                self.log.uncommitted.push(record);
+                self.log.push(record);
             }
             Output::Send { to: To::Validators, message: Message::Proposal { vote, block } } => {
                 let compact = Compact::new(vote, &block).encode();
                 self.send_logged(To::Validators, links::frame(links::COMPACT, &compact));
-                self.push_to_followers(vote, block);
+                let proposal = Message::Proposal { vote, block };
+                let now = self.clock.now();
+                for (peer, frame) in pushed_proposals(now, &proposal, &self.comparison, &self.peers)
+                {
+                    self.send_logged(To::Peer(peer), frame);
+                }
             }
             // The protocol picks any signer, and would ask the next only a view timeout later.
             Output::Send { to: To::Peer(peer), message: message @ Message::Range { .. } }
@@ -92,9 +101,11 @@ impl Driver {
                 self.update_work();
             }
             Output::Penalize { peer, fault } => self.penalize(peer, &format!("{fault:?}")),
+            // The peer asks again.
+            Output::Serve { .. } if self.log.is_congested() => {}
             Output::Serve { to, after } => {
-                if let Err(error) = self.serve(to, after) {
-                    tracing::error!(%error, "failed to read finalized blocks");
+                for frame in catch_up_frames(after, &self.chain, &self.execution, &self.snapshots) {
+                    self.send_logged(To::Peer(to), frame);
                 }
             }
         }
@@ -111,7 +122,7 @@ impl Driver {
             if lags {
                 self.commit_records();
             }
-            self.note_rules();
+            self.execution.note_rules(self.key, self.comparison.reports(self.clock.now()));
             let draft = match lags || self.chain.has_unapplied() {
                 true => None,
                 false => self.execution.draft(self.time(), &ancestors, even_empty, &self.pool),
@@ -125,7 +136,7 @@ impl Driver {
         if self.chain.has_unapplied() {
             return;
         }
-        let clock = self.clock_time().max(wall());
+        let clock = self.clocks().wall.max(wall());
         for (block, is_valid) in
             self.execution.verdicts(clock, self.simplex.tip().time, &self.chain)
         {

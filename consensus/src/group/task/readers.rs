@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use aether_light::{Finality, RowProof};
+use aether_store::Store;
 use tokio::sync::oneshot;
 
-use super::Driver;
 use crate::{
     error::SubmitError,
     execution::{executor::Execution, reader::Reader},
@@ -21,45 +21,67 @@ const MAX_REPLY: (usize, usize) = (256, 2 << 20);
 /// The reply channel of a row proof request.
 pub(crate) type RowReply = oneshot::Sender<Result<RowProof, SubmitError>>;
 
+/// The reply channel of a request for blocks. Dropping it ends the subscription.
+pub(crate) type BlocksReply = oneshot::Sender<Vec<Arc<Block>>>;
+
 /// The reply channel of a request for a reader.
 pub(crate) type ReaderReply = oneshot::Sender<Result<Reader, SubmitError>>;
 
 #[derive(Default)]
 pub(super) struct Readers {
     /// Pending block requests, each with the height that its subscriber has reached.
-    pub(super) blocks: Vec<(u64, oneshot::Sender<Vec<Arc<Block>>>)>,
+    blocks: Vec<(u64, BlocksReply)>,
     /// Pending row proof requests, each with the minimum height of the state to prove.
-    pub(super) proofs: Vec<(u64, Vec<u8>, RowReply)>,
+    proofs: Vec<(u64, Vec<u8>, RowReply)>,
     /// Pending requests for a reader, each with the minimum height of its state.
-    pub(super) states: Vec<(u64, ReaderReply)>,
-}
-
-impl Driver {
-    /// Hands out the readers whose height has been reached. Ends all waits on a halted member.
-    pub(super) fn serve_readers(&mut self) {
-        let serving = self.check_serving();
-        if let Err(error) = &serving {
-            self.readers
-                .proofs
-                .drain(..)
-                .for_each(|(.., reply)| drop(reply.send(Err(error.clone()))));
-        }
-        if self.member.halt().is_some() {
-            self.readers.blocks.clear();
-        }
-        for (height, reply) in std::mem::take(&mut self.readers.states) {
-            if let Err(error) = &serving {
-                let _ = reply.send(Err(error.clone()));
-            } else if height <= self.execution.state().0 {
-                let _ = reply.send(Ok(self.execution.reader(&self.store)));
-            } else if !reply.is_closed() {
-                self.readers.states.push((height, reply));
-            }
-        }
-    }
+    states: Vec<(u64, ReaderReply)>,
 }
 
 impl Readers {
+    /// Replies with the next blocks above a height, once there are any.
+    pub(super) fn want_blocks(&mut self, after: u64, reply: BlocksReply, chain: &Chain) {
+        self.blocks.push((after, reply));
+        self.serve_blocks(chain);
+    }
+
+    /// Replies with the proof of a row, once a final block commits to the current state.
+    pub(super) fn want_proof(
+        &mut self,
+        key: Vec<u8>,
+        reply: RowReply,
+        chain: &Chain,
+        execution: &Execution,
+    ) {
+        self.proofs.push((execution.last_nonempty(), key, reply));
+        self.serve_proofs(chain, execution);
+    }
+
+    /// Replies with a reader, once the state has reached a height.
+    pub(super) fn want_state(&mut self, height: u64, reply: ReaderReply) {
+        self.states.push((height, reply));
+    }
+
+    /// Ends the waits for proofs and readers.
+    pub(super) fn fail(&mut self, error: &SubmitError) {
+        self.proofs.drain(..).for_each(|(.., reply)| drop(reply.send(Err(error.clone()))));
+        self.states.drain(..).for_each(|(_, reply)| drop(reply.send(Err(error.clone()))));
+    }
+
+    pub(super) fn end_subscriptions(&mut self) {
+        self.blocks.clear();
+    }
+
+    /// Hands out the readers whose height has been reached.
+    pub(super) fn serve_states(&mut self, execution: &mut Execution, store: &Store) {
+        for (height, reply) in std::mem::take(&mut self.states) {
+            if height <= execution.state().0 {
+                let _ = reply.send(Ok(execution.reader(store)));
+            } else if !reply.is_closed() {
+                self.states.push((height, reply));
+            }
+        }
+    }
+
     /// Serves each row proof request once the latest finalized block commits to a state at least as
     /// new as the request.
     pub(super) fn serve_proofs(&mut self, chain: &Chain, execution: &Execution) {

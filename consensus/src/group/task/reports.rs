@@ -5,6 +5,7 @@ use aether_core::{
     wire::{Reader, Writer},
 };
 use aether_light::{Finality, Strict};
+use tokio_util::bytes::Bytes;
 
 use super::Driver;
 use crate::{
@@ -12,7 +13,6 @@ use crate::{
     env::{random_nonce, wall},
     group::links,
     simplex::proto::{
-        message::Message,
         record::Nonce,
         replica::{Peer, To},
     },
@@ -50,21 +50,15 @@ impl Driver {
 
     fn standing(&self) -> (u64, Activity, bool) {
         let has_memory = self.member.has_memory(&self.simplex, self.chain.height());
-        (self.execution.elections().epoch(), self.activity(), has_memory)
+        let is_validator = self.config.me.is_some();
+        let has_quorum = self.peers.has_quorum(&self.config);
+        let activity = self.progress().activity(is_validator, has_quorum, self.simplex.is_voting());
+        (self.execution.elections().epoch(), activity, has_memory)
     }
 
     pub(super) fn reports(&self) -> Vec<(PublicKey, Report)> {
         let others = self.comparison.reports(self.clock.now()).map(|(key, report)| (*key, *report));
         [(self.key, self.report())].into_iter().chain(others).collect()
-    }
-
-    /// Notes the rules of the validators that would vote on a proposal.
-    pub(super) fn note_rules(&mut self) {
-        let reports = self.comparison.reports(self.clock.now());
-        let voters = reports
-            .filter(|(_, report)| matches!(report.activity, Activity::Voting | Activity::Starting));
-        let rules = voters.map(|(key, report)| (*key, report.rules)).collect();
-        self.execution.note_rules(self.key, rules);
     }
 
     /// Reports to all peers, if that is due or there is news.
@@ -93,41 +87,21 @@ impl Driver {
             && let Ok(Some(end)) = self.chain.end_of_epoch(report.epoch)
             && end.headers[0].height <= report.height
         {
-            self.send_finality(from, &end);
+            self.peers.send(To::Peer(from), &finality_frame(&end));
         }
         // A member that has halted on a fork never reaches the peer's height, to compare there.
         // A validator's halt is a concern to the others anyway, and the longer copy should stay
         // available to it, unless that copy's owner can extend it alone.
         let set = &self.config.validators;
         let is_quorum = set.index(&key).is_some_and(|index| set.stake(index) >= set.quorum());
-        let forked = Activity::Halted(Halt::Fork);
-        if self.activity() == forked
+        if self.member.halt() == Some(Halt::Fork)
             && (self.config.me.is_none() || is_quorum)
-            && report.activity != forked
+            && report.activity != Activity::Halted(Halt::Fork)
             && report.height > self.chain.height()
             && let Ok(Some(last)) = self.chain.finality(self.chain.height())
         {
-            self.send_finality(from, &last);
+            self.peers.send(To::Peer(from), &finality_frame(&last));
         }
-    }
-
-    /// Notes the epoch of a message, if it is from a peer that sends no reports.
-    pub(super) fn note_older_release(&mut self, from: Peer, message: &Message) {
-        let epoch = match message {
-            Message::Certificate(certificate) => certificate.vote().epoch,
-            Message::Vote(signed) => signed.vote.epoch,
-            Message::Hello { epoch, .. } | Message::Welcome { epoch, .. } => *epoch,
-            _ => return,
-        };
-        if let Some(key) = self.peers.key(from).filter(|_| !self.peers.has_greeted(from)) {
-            self.comparison.on_older_release(key, epoch);
-        }
-    }
-
-    /// Whether a linked peer is of a release that sends no greeting.
-    pub(super) fn is_older(&self, peer: Peer) -> bool {
-        let is_overdue = |key| self.comparison.has_heard(&key) || !self.peers.is_new(peer);
-        !self.peers.has_greeted(peer) && self.peers.key(peer).is_some_and(is_overdue)
     }
 
     /// Compares this member with the latest reports, and acts on the result.
@@ -139,7 +113,7 @@ impl Driver {
             if let Some(peer) = self.peers.linked_number(&key)
                 && let Ok(Some(finality)) = self.chain.finality(height)
             {
-                self.send_finality(peer, &finality);
+                self.peers.send(To::Peer(peer), &finality_frame(&finality));
             }
         }
         let own = self.report();
@@ -160,13 +134,6 @@ impl Driver {
         }
     }
 
-    /// Shows a peer a final block that contradicts its own, even if this member has halted.
-    fn send_finality(&mut self, to: Peer, finality: &Finality) {
-        let mut writer = Writer::default();
-        finality.write(writer.u8(links::FINALITY));
-        self.peers.send(To::Peer(to), &writer.finish().into());
-    }
-
     /// Halts if this epoch's validators have signed another block than this member has.
     pub(super) fn on_finality(&mut self, from: Peer, bytes: &[u8]) {
         let finality = match Finality::read(&mut Reader::new(bytes)) {
@@ -179,4 +146,11 @@ impl Driver {
             self.drain_member();
         }
     }
+}
+
+/// Encodes a final block that contradicts a peer's own. Even a halted member sends these.
+fn finality_frame(finality: &Finality) -> Bytes {
+    let mut writer = Writer::default();
+    finality.write(writer.u8(links::FINALITY));
+    writer.finish().into()
 }

@@ -1,7 +1,5 @@
 //! Requests from group handles to the driver.
 
-use std::{sync::Arc, time::Duration};
-
 use aether_core::PublicKey;
 use aether_light::{Checkpoint, Finality, Handover, Header, Proof};
 use tokio::sync::{mpsc, oneshot};
@@ -9,31 +7,25 @@ use tokio::sync::{mpsc, oneshot};
 use super::{
     Driver,
     barriers::BarrierReply,
-    readers::{ReaderReply, RowReply},
+    commands::Parts,
+    readers::{BlocksReply, ReaderReply, RowReply},
     standing::AdmitReply,
 };
 use crate::{
     comparison::proto::{Concern, Report},
-    env::random_nonce,
     error::{OpenError, SubmitError},
     execution::{
         offence::Offence,
-        parts::proto::split,
         pool::Order,
-        proto::LASTING,
-        replies::{Answer, QueryFn, Reply},
+        replies::{QueryFn, Reply},
         subscriber::Subscriber,
     },
     group::status::{Progress, Status},
     recovery::proto::Survivor,
-    simplex::proto::block::Block,
 };
 
 /// The maximum number of headers in one reply. Reading them holds up the member's votes.
 const MAX_HEADERS: usize = 128;
-
-/// The reply channel for each part of a large command, or the reason that no part was accepted.
-type Parts = Result<Vec<Answer>, SubmitError>;
 
 /// A request from a handle to the driver.
 pub(crate) enum Request {
@@ -42,7 +34,7 @@ pub(crate) enum Request {
     Query { is_local: bool, run: QueryFn },
     Barrier(BarrierReply),
     Reader { height: u64, reply: ReaderReply },
-    Blocks { after: u64, reply: oneshot::Sender<Vec<Arc<Block>>> },
+    Blocks { after: u64, reply: BlocksReply },
     Commands { subscriber: Subscriber, reply: oneshot::Sender<Result<u64, SubmitError>> },
     Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
     ProveRow { key: Vec<u8>, reply: RowReply },
@@ -120,7 +112,7 @@ impl Driver {
             Request::SubmitLarge { bytes, order, reply } => {
                 drop(reply.send(self.submit_large(&bytes, order)))
             }
-            Request::Query { is_local: true, run } => match self.check_state() {
+            Request::Query { is_local: true, run } => match self.member.check_state() {
                 Err(error) => run(Err(error)),
                 Ok(()) => self.execution.query(run),
             },
@@ -129,14 +121,11 @@ impl Driver {
                 Ok(()) => self.pool.barrier(self.expiry(), run),
             },
             Request::Barrier(reply) => self.reads.barriers.enter(reply),
-            Request::Reader { height, reply } => self.readers.states.push((height, reply)),
+            Request::Reader { height, reply } => self.readers.want_state(height, reply),
             // Dropping the reply ends the subscription.
             Request::Blocks { .. }
-                if self.member.halt().is_some() && self.check_state().is_err() => {}
-            Request::Blocks { after, reply } => {
-                self.readers.blocks.push((after, reply));
-                self.readers.serve_blocks(&self.chain);
-            }
+                if self.member.halt().is_some() && self.member.check_state().is_err() => {}
+            Request::Blocks { after, reply } => self.readers.want_blocks(after, reply, &self.chain),
             Request::Commands { subscriber, reply } => match self.check_serving() {
                 Err(error) => drop(reply.send(Err(error))),
                 Ok(()) => {
@@ -147,14 +136,13 @@ impl Driver {
             },
             Request::Prove { height, index, reply } => {
                 let proof = self.chain.prove(height, index).map_err(unreadable);
-                let _ = reply.send(self.check_state().and(proof));
+                let _ = reply.send(self.member.check_state().and(proof));
             }
             Request::ProveRow { key, reply } => {
-                if let Err(error) = self.check_state() {
+                if let Err(error) = self.member.check_state() {
                     let _ = reply.send(Err(error));
                 } else if self.execution.is_proved(&key) {
-                    self.readers.proofs.push((self.execution.last_nonempty(), key, reply));
-                    self.readers.serve_proofs(&self.chain, &self.execution);
+                    self.readers.want_proof(key, reply, &self.chain, &self.execution);
                 } else {
                     let _ = reply.send(Err(SubmitError::Unproved));
                 }
@@ -176,7 +164,13 @@ impl Driver {
             Request::Reports(reply) => drop(reply.send(self.reports())),
             Request::Offences(reply) => drop(reply.send(self.execution.offences())),
             Request::Admit(reply) => self.force_admission(reply),
-            Request::Checkpoint(reply) => drop(reply.send(self.checkpoint())),
+            Request::Checkpoint(reply) => {
+                let trusted = &self.member.anchor().checkpoint;
+                let _ = reply.send(match self.member.spoiled() {
+                    Some(_) => Ok(trusted.clone()),
+                    None => self.chain.checkpoint_after(trusted).map_err(unreadable),
+                });
+            }
             Request::Survivor(reply) => drop(reply.send((self.survivor(), self.status()))),
             Request::Time(reply) => drop(reply.send(self.common_time())),
             Request::ConfirmTime(reply) => drop(reply.send(self.confirm_time())),
@@ -184,55 +178,15 @@ impl Driver {
         }
     }
 
-    /// Checks that this member can take commands.
-    pub(super) fn check_health(&self) -> Result<(), SubmitError> {
-        self.check_serving()?;
-        if self.is_behind() {
-            self.store.check_room(1)?;
+    /// Hands out the readers that are due. Ends all waits on a halted member.
+    pub(super) fn serve_readers(&mut self) {
+        match self.check_serving() {
+            Ok(()) => self.readers.serve_states(&mut self.execution, &self.store),
+            Err(error) => self.readers.fail(&error),
         }
-        Ok(())
-    }
-
-    /// Checks that a command may join the pool. The state machine is asked last, so that an
-    /// overloaded member doesn't decode what it has no room for.
-    fn check(&self, bytes: &[u8]) -> Result<(), SubmitError> {
-        self.check_health()?;
-        self.pool.check_quota(bytes.len(), self.config.validators.len())?;
-        self.execution.check(bytes)
-    }
-
-    /// Adds all parts of a large command to the pool, or none.
-    fn submit_large(&mut self, bytes: &[u8], order: Order) -> Parts {
-        self.execution.check_len(bytes.len())?;
-        self.check_health()?;
-        self.execution.check(bytes)?;
-        let parts = split(bytes, random_nonce());
-        self.pool.check_parts(&parts, self.config.validators.len())?;
-        let mebibytes = u32::try_from(bytes.len().div_ceil(1 << 20)).unwrap_or(u32::MAX);
-        let expires = self.expiry_after(self.options.expiry.saturating_mul(mebibytes));
-        let submit = |part: &Vec<u8>| {
-            let (reply, answer) = oneshot::channel();
-            self.pool.submit(part, reply, expires, order);
-            answer
-        };
-        Ok(parts.iter().map(submit).collect())
-    }
-
-    fn on_submit(&mut self, bytes: &[u8], reply: Reply, expires: u64) {
-        match self.check(bytes) {
-            Ok(()) => self.pool.submit(bytes, reply, expires, Order::Kept),
-            // The submitter may have dropped the receiver.
-            Err(error) => drop(reply.send(Err(error))),
+        if self.member.halt().is_some() {
+            self.readers.end_subscriptions();
         }
-    }
-
-    pub(super) fn expiry(&self) -> u64 {
-        self.expiry_after(self.options.expiry)
-    }
-
-    fn expiry_after(&self, lifetime: Duration) -> u64 {
-        let expiry = lifetime.min(Duration::from_millis(LASTING - 60_000));
-        self.time().saturating_add(u64::try_from(expiry.as_millis()).unwrap_or(u64::MAX))
     }
 
     pub(super) fn status(&self) -> Status {

@@ -1,4 +1,4 @@
-//! Carrying out what the [`Member`](crate::member::proto::Member) decides.
+//! Carrying out what the [`Member`] decides.
 
 use std::error::Error;
 
@@ -8,14 +8,21 @@ use tokio::sync::oneshot;
 use super::{Driver, vote_log::Held};
 use crate::{
     comparison::proto::Halt,
-    env::random_nonce,
+    env::{now, random_nonce},
     error::SubmitError,
     execution::executor::ApplyError,
-    member::proto::{LacksBlocks, Output},
+    member::proto::{LacksBlocks, Member, Output},
 };
 
 /// The reply channel of an operator's request to admit this member.
 pub(crate) type AdmitReply = oneshot::Sender<Result<bool, SubmitError>>;
+
+impl Member {
+    /// Checks that this member's state may be shown, though it may be stale.
+    pub(super) fn check_state(&self) -> Result<(), SubmitError> {
+        self.spoiled().map_or(Ok(()), |halt| Err(SubmitError::Halted { halt }))
+    }
+}
 
 impl Driver {
     /// Carries out the member's outputs.
@@ -31,8 +38,8 @@ impl Driver {
                          `aether group admit`");
                     self.fail_requests(&SubmitError::Unadmitted);
                 }
-                Output::Companions(keys) => self.commit_note(self.chain.note_companions(&keys)),
-                Output::Folder(folder) => self.commit_note(self.chain.note_folder(&folder)),
+                Output::Companions(keys) => self.writer.note(self.chain.note_companions(&keys)),
+                Output::Folder(folder) => self.writer.note(self.chain.note_folder(&folder)),
             }
         }
     }
@@ -44,15 +51,17 @@ impl Driver {
             self.write();
         }
         if halt.spoils_state() {
-            self.commit_note(self.chain.note_halt(Some(halt)));
+            self.writer.note(self.chain.note_halt(Some(halt)));
         }
         self.execution.close_subscriptions();
-        self.fail_requests(&self.halt_error(halt));
+        if let Err(error) = self.check_serving() {
+            self.fail_requests(&error);
+        }
     }
 
     fn on_disputed(&mut self, is_disputed: bool) {
-        self.commit_note(self.chain.note_halt(is_disputed.then_some(Halt::Diverged)));
-        if let Err(error) = self.check_state() {
+        self.writer.note(self.chain.note_halt(is_disputed.then_some(Halt::Diverged)));
+        if let Err(error) = self.member.check_state() {
             tracing::error!(group = %self.config.group, height = self.chain.height(), "{error}");
             self.execution.subscribers.clear();
             self.fail_requests(&error);
@@ -117,7 +126,7 @@ impl Driver {
     /// Answers the waiting requests of a validator that nobody is there to admit.
     pub(super) fn refuse_while_stranded(&mut self) {
         let has_links = self.peers.first().is_some();
-        let is_stuck = self.progress().behind_for.is_some();
+        let is_stuck = self.lag.behind_for(now()).is_some();
         let height = self.chain.height();
         if self.member.is_stranded(self.clock.now(), &self.simplex, height, has_links, is_stuck) {
             self.fail_requests(&SubmitError::Unadmitted);
@@ -130,21 +139,15 @@ impl Driver {
         self.pool.start_session(random_nonce());
     }
 
-    fn halt_error(&self, halt: Halt) -> SubmitError {
-        match halt {
-            Halt::Failure => self.disk_error.clone().unwrap_or(CommitError::Closed).into(),
-            Halt::UnknownRules => CommitError::Closed.into(),
-            halt => SubmitError::Halted { halt },
-        }
-    }
-
-    /// Checks that this member's state may be shown, though it may be stale.
-    pub(super) fn check_state(&self) -> Result<(), SubmitError> {
-        self.member.spoiled().map_or(Ok(()), |halt| Err(SubmitError::Halted { halt }))
-    }
-
     /// Checks that this member's state may be shown, and will go on.
     pub(super) fn check_serving(&self) -> Result<(), SubmitError> {
-        self.member.halt().map_or_else(|| self.check_state(), |halt| Err(self.halt_error(halt)))
+        match self.member.halt() {
+            None => self.member.check_state(),
+            Some(Halt::Failure) => {
+                Err(self.disk_error.clone().unwrap_or(CommitError::Closed).into())
+            }
+            Some(Halt::UnknownRules) => Err(CommitError::Closed.into()),
+            Some(halt) => Err(SubmitError::Halted { halt }),
+        }
     }
 }

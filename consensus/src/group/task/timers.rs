@@ -57,11 +57,11 @@ impl Driver {
         let instant = |time| Instant::from(self.clock.instant(time));
         match timer {
             Timer::Tick => Some(self.next_tick),
-            Timer::SyncChain => self.writer.unsynced.map(|unsynced| unsynced.at),
-            Timer::SendCommands => self.sending.gather_until,
+            Timer::SyncChain => self.writer.due(),
+            Timer::SendCommands => self.sending.due(),
             Timer::RequestBlocks => Some(self.slow_frames.hold(self.proposals.due()?)),
             Timer::Protocol => Some(self.slow_frames.hold(instant(self.simplex.poll_timeout()?))),
-            Timer::CommitRecords => self.log.uncommitted.poll_timeout().map(instant),
+            Timer::CommitRecords => self.log.due().map(instant),
             Timer::Propose => self.pacing.due(),
             Timer::Barriers => self.reads.barriers.poll_timeout().map(instant),
         }
@@ -84,8 +84,8 @@ impl Driver {
                 self.tend_commands();
             }
             Timer::SyncChain => {
-                if let Some(unsynced) = self.writer.unsynced.take() {
-                    self.sync(unsynced.view, false);
+                if let Some(view) = self.writer.take_unsynced() {
+                    self.sync(view, false);
                 }
             }
             Timer::SendCommands => self.broadcast_commands(),
@@ -105,7 +105,10 @@ impl Driver {
         self.poll_snapshot();
         self.apply();
         self.prune_backlog();
-        self.search_on_tick();
+        if !self.is_behind() && self.archive.on_tick(self.chain.height(), &self.peers, &self.config)
+        {
+            self.ask_for_blocks(To::Everybody);
+        }
         self.ask_for_anchor(To::Everybody);
     }
 
@@ -135,7 +138,8 @@ impl Driver {
         }
         self.withdraw_stale_commands();
         self.offer_commands();
-        self.resend_overdue_commands();
+        let overdue = self.sending.overdue(now(), &mut self.pool, &self.slow_frames);
+        self.send_commands(To::Validators, overdue);
         self.verify_pending();
         self.request_views_while_abstaining();
         // Checking once per tick is enough: under load, blocks are produced anyway.

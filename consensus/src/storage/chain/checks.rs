@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aether_core::{Hash, PublicKey, wire::Reader};
-use aether_light::{Finality, Genesis, GroupId, Handover, Header, StateRoot};
+use aether_light::{Checkpoint, Finality, Genesis, GroupId, Handover, Header, StateRoot};
 use aether_store::{Batch, Position, Store};
 
 use super::{
@@ -130,6 +130,16 @@ impl Chain {
             base.and_then(|base| Header::read(&mut Reader::new(&base)).ok())
         };
         Ok(header.filter(|header| header.height == height))
+    }
+
+    /// Returns a checkpoint at the latest block, unless `trusted` is at least as late.
+    pub(crate) fn checkpoint_after(&self, trusted: &Checkpoint) -> Result<Checkpoint, OpenError> {
+        Ok(match self.header_at(self.height())? {
+            Some(latest) if latest.height > trusted.height() => {
+                Checkpoint::new(&self.group, &self.handovers(0)?, &latest)
+            }
+            _ => trusted.clone(),
+        })
     }
 
     /// Returns the finality proof of an epoch's last block, if the epoch has ended.

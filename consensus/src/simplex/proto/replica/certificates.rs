@@ -125,6 +125,13 @@ impl<S: Scheme> Simplex<S> {
         next.is_some_and(|(_, next)| next.vote().choice != last) && !self.is_epoch_over
     }
 
+    /// Whether a proposal is too far ahead to buffer: a member that is catching up would have to
+    /// keep every new block until it reached them.
+    #[cfg(feature = "net")]
+    pub(crate) fn is_far(&self, height: u64) -> bool {
+        self.is_behind() && height > self.tip.height.saturating_add(super::WINDOW)
+    }
+
     /// Finalizes all blocks that it can (rule 6), oldest first, since newer ones build on them.
     pub(super) fn try_commit(&mut self) {
         let mut after = self.tip.view;
