@@ -4,10 +4,11 @@
 //!
 //! 1. **Once and in order.** A leader appends a batch only in its [`Turn`]. A leader of an earlier
 //!    release doesn't check that, and gets one batch at a time.
-//! 2. **Slow is not lost.** A batch is proposed again only to a new leader, or once it is known to
-//!    be lost. Links deliver in order, so a read is answered after the leader has got the batch,
-//!    and a second read after the leader has sent it back. If the log still lacks it then, a link
-//!    has broken or the leader has refused it. Later batches were out of turn, and are lost too.
+//! 2. **Slow is not lost.** A batch is proposed again only to a new leader, after a snapshot, or
+//!    once it is known to be lost. Links deliver in order, so a read is answered after the leader
+//!    has got the batch, and a second read after the leader has sent it back. If the log still
+//!    lacks it then, a link has broken or the leader has refused it. Later batches were out of
+//!    turn, and are lost too.
 //! 3. **No gaps.** All batches in flight are of one session, and they are given up only together.
 
 mod batch;
@@ -24,7 +25,11 @@ use super::{pipeline::Pipeline, reads::Waiter};
 use crate::{
     env::random_nonce,
     error::SubmitError,
-    execution::{erased::AnyReply, machine::Applied, proto::LASTING},
+    execution::{
+        erased::AnyReply,
+        machine::Applied,
+        proto::{LASTING, Sessions, Skipped},
+    },
     simplex::proto::item::CommandBatchId,
 };
 
@@ -80,6 +85,12 @@ pub(super) struct Proposals {
 
 fn new_session() -> CommandBatchId {
     CommandBatchId { session: random_nonce(), number: 0 }
+}
+
+fn expire(replies: Vec<Reply>) {
+    for reply in replies {
+        let _ = reply.send(Err(SubmitError::Expired));
+    }
 }
 
 impl Proposals {
@@ -266,12 +277,23 @@ impl Proposals {
         }
     }
 
-    /// Abandons the batches in flight, as after a snapshot has replaced the log entries that may
-    /// have contained them.
-    pub(super) fn abandon(&mut self) {
-        for reply in self.end_session().into_iter().flat_map(|batch| batch.replies) {
-            let _ = reply.send(Err(SubmitError::Expired));
+    /// Takes up a snapshot, which has these `sessions` at the log's `time`. The batches that it has
+    /// applied have lost their replies. The others are proposed again.
+    pub(super) fn on_snapshot(&mut self, sessions: &Sessions, time: u64) {
+        while let Some(head) = self.inflight.front().and_then(|batch| BatchHead::of(&batch.data)) {
+            match sessions.check(&head.id, head.expires, time) {
+                Ok(()) => break,
+                Err(Skipped::Again) => expire(self.finish(&head.id)),
+                // The group may have applied it, and forgotten its session since.
+                Err(_) => self.abandon(),
+            }
         }
+        self.on_new_leader(self.leader_keeps_order);
+    }
+
+    /// Gives up the batches in flight, which may or may not take effect.
+    fn abandon(&mut self) {
+        self.end_session().into_iter().for_each(|batch| expire(batch.replies));
     }
 
     /// Takes the batches in flight. They leave a gap in the numbers, so a new session begins.

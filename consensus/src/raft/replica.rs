@@ -352,7 +352,7 @@ impl Replica {
             "snapshot installed"
         );
         self.executor.install(&io.storage, head)?;
-        self.proposals.abandon();
+        self.proposals.on_snapshot(&self.executor.sessions, self.executor.head.time);
         io.storage.set_garbage(&mut io.batch, new, false);
         io.discard(old);
         Ok(())

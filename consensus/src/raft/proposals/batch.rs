@@ -68,7 +68,7 @@ pub(in crate::raft) enum Turn {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::raft) struct BatchHead {
     pub(in crate::raft) id: CommandBatchId,
-    expires: u64,
+    pub(super) expires: u64,
 }
 
 impl BatchHead {

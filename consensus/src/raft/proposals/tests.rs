@@ -1,7 +1,6 @@
 use aether_sim::Draw;
 
 use super::*;
-use crate::execution::proto::{Sessions, Skipped};
 
 fn proposals() -> Proposals {
     let mut proposals = Proposals::new(PublicKey::from_bytes([1; 32]));
@@ -160,6 +159,30 @@ fn a_batch_whose_caller_has_left_stays_while_a_later_one_needs_it() {
         drop(caller);
         proposals.prune();
         assert_eq!(proposals.inflight.len(), left);
+    }
+}
+
+#[test]
+fn a_snapshot_fails_only_the_commands_that_it_may_have_applied() {
+    for (applied, time, failed) in [(0, 0, 0), (1, 0, 1), (2, 0, 2), (0, 2 * LASTING, 2)] {
+        let mut proposals = proposals();
+        let mut sessions = Sessions::default();
+        let mut callers = [0, 1].map(|number| {
+            let (reply, caller) = oneshot::channel();
+            proposals.submit(vec![1], reply, FULL_BATCH);
+            let data = proposals.next_batch(Time::ZERO, 0).unwrap();
+            if number < applied {
+                sessions.note(&BatchHead::of(&data).unwrap().id, 0);
+            }
+            caller
+        });
+        proposals.on_snapshot(&sessions, time);
+        for (number, caller) in callers.iter_mut().enumerate() {
+            let has_failed = matches!(caller.try_recv(), Ok(Err(SubmitError::Expired)));
+            assert_eq!(has_failed, number < failed, "{applied} applied at {time}");
+        }
+        let again = std::iter::from_fn(|| proposals.next_batch(Time::ZERO, time));
+        assert_eq!(again.count(), 2 - failed);
     }
 }
 
