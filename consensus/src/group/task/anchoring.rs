@@ -1,13 +1,24 @@
-//! What follows from a member's [anchor](crate::member::proto::Anchor) for its peers.
+//! What follows from a member's [anchor](crate::member::proto::Anchor) for its peers and tickets.
+
+use aether_light::Checkpoint;
 
 use super::Driver;
-use crate::{recovery::proto::Survivor, simplex::proto::replica::To};
+use crate::{error::OpenError, recovery::proto::Survivor, simplex::proto::replica::To};
 
 impl Driver {
     /// Asks for the blocks before a recovery, which no certificate announces.
     pub(super) fn ask_for_anchor(&mut self, to: To) {
         if !self.member.anchor().ahead(self.config.epoch).is_empty() && !self.is_behind() {
             self.ask_for_blocks(to);
+        }
+    }
+
+    /// Returns the checkpoint for a new ticket. It names no block whose state may be wrong.
+    pub(super) fn checkpoint(&self) -> Result<Checkpoint, OpenError> {
+        let trusted = &self.member.anchor().checkpoint;
+        match self.member.spoiled() {
+            Some(_) => Ok(trusted.clone()),
+            None => self.chain.checkpoint_after(trusted),
         }
     }
 

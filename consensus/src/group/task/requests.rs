@@ -164,13 +164,7 @@ impl Driver {
             Request::Reports(reply) => drop(reply.send(self.reports())),
             Request::Offences(reply) => drop(reply.send(self.execution.offences())),
             Request::Admit(reply) => self.force_admission(reply),
-            Request::Checkpoint(reply) => {
-                let trusted = &self.member.anchor().checkpoint;
-                let _ = reply.send(match self.member.spoiled() {
-                    Some(_) => Ok(trusted.clone()),
-                    None => self.chain.checkpoint_after(trusted).map_err(unreadable),
-                });
-            }
+            Request::Checkpoint(reply) => drop(reply.send(self.checkpoint().map_err(unreadable))),
             Request::Survivor(reply) => drop(reply.send((self.survivor(), self.status()))),
             Request::Time(reply) => drop(reply.send(self.common_time())),
             Request::ConfirmTime(reply) => drop(reply.send(self.confirm_time())),
