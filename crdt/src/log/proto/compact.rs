@@ -63,7 +63,7 @@ use super::{
     id::{EntryId, FeedId, Position},
     map::{self, Feeds as _, LivenessContext, Op},
     rows::Rows,
-    store::EntryStore,
+    store::{EntryStore, is_reissued_as},
 };
 
 const KEY: Domain = Domain::new("aether 2026-11 compact key v1");
@@ -122,10 +122,11 @@ impl DeadKeyIndex {
         let is_plain =
             |feed: &FeedId| store.known(feed).is_some_and(|known| is_linear(known.feed()));
         // A reissued value names its original, which is void for good.
-        let is_gone =
-            |other: &FeedId, number| is_gone(other, number) || store.is_reissued_as(other, &feed);
+        let is_gone = |other: &FeedId, number| {
+            is_gone(other, number) || is_reissued_as(store.catalog(), other, &feed)
+        };
         // Nobody can tell what a locked entry holds, or what would revive in it.
-        let is_judged = !entry.has_key_records() && !store.has_locked_in(local);
+        let is_judged = !entry.has_key_records() && !store.locked_entries().has_any_in(local);
         let mut judged = Liveness { is_free: is_plain(&feed) && is_judged, ..Liveness::default() };
         for (index, (collection, bytes)) in (0..).zip(entry.plain().ops()) {
             let is_document = collection.kind() == Kind::Document;

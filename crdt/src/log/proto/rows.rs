@@ -11,26 +11,18 @@
 //!    collection, become durable atomically, and steps become durable in order. Nothing that
 //!    depends on a step is acknowledged before that.
 //! 3. **Order.** Rows are sorted lexicographically by key, a prefix before its extensions.
-//! 4. **Namespaces.** The first byte of a key identifies the module that owns the row, so all
-//!    modules can share one store:
-//!
-//! | first byte | owner |
-//! |---|---|
-//! | 0 | unused |
-//! | 1, 2, 16 | [maps, sets, counters and registers](crate::proto::map) |
-//! | 3 to 15, 17 | the replica: its entries, feeds and positions |
-//! | 25 to 28 | the replica: revoked entries that others may need |
-//! | 31 | the replica: the proof that this node was expelled |
-//! | 40 to 42 | the replica: restated values |
-//! | 43 | the replica: the keys and locked entries of a private space |
+//! 4. **Namespaces.** The first byte of a key identifies its table, so all modules can share one
+//!    store. Maps have 1, 2 and 16, and the replica has other bytes up to 43. No table has 0.
 //!
 //! An [`Overlay`] combines a base with the changes that aren't durable yet.
 
 mod overlay;
+mod table;
 
 use std::{collections::BTreeMap, convert::Infallible, error::Error, ops::Bound};
 
 pub use self::overlay::{Changes, Overlay, ReadRecorder};
+pub(crate) use self::table::{PrivateTable, Table};
 
 /// Read access to rows.
 pub trait Base {

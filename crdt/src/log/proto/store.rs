@@ -13,6 +13,9 @@
 //! [`map::apply`]. For entries that don't extend a tip, see the costs in
 //! [`Branches`](super::feed::Branches). Those also need 72 bytes of memory for each entry of the
 //! feed above the new one.
+//!
+//! Keys, locked entries, discards, restated values and what is kept of revoked entries are parts
+//! with private state. The store passes each entry that it stores or drops on to them.
 
 mod catalog;
 mod discarded;
@@ -21,7 +24,6 @@ mod documents;
 mod keyring;
 mod layout;
 mod lost;
-mod overwrites;
 mod pages;
 mod pinned_fork;
 mod private;
@@ -33,14 +35,11 @@ mod spares;
 mod traces;
 mod walk;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::{collections::BTreeSet, ops::Range};
 
 use aether_core::PublicKey;
 
-use self::discarded::{Discarded, DropScan};
+pub(super) use self::traces::is_reissued_as;
 pub use self::{
     catalog::{Catalog, FeedRecord},
     discarded::Dropped,
@@ -56,17 +55,18 @@ pub(crate) use self::{
 };
 pub(crate) use self::{
     document_log::{DocumentLog, Source, visit_entries},
-    lost::LosingBranch,
-    overwrites::Revoked,
-    spares::spare_with,
+    keyring::opened,
+    lost::{LosingBranch, has_built_on},
+    revocation::Revoked,
+    spares::{spare, spare_with},
     traces::has_proof,
 };
 use super::{
     entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
     feed::{Evidence, Feed, Kept as _, Node, Nodes, Placed, Tip},
-    id::{EntryId, FeedId, Position, Tag},
-    map::{self, Feeds},
-    rows::{Base, Rows, scan_prefix},
+    id::{Dot, EntryId, FeedId, Position, Tag},
+    map::{self, Feeds, Op},
+    rows::{Base, Rows, Table, scan_prefix},
     time::Hybrid,
 };
 
@@ -100,16 +100,15 @@ pub struct EntryStore<R> {
     /// The local authors. If access control drops their entries, a copy is kept so that they can be
     /// restored.
     own: BTreeSet<PublicKey>,
-    /// The entries whose payloads an owner discarded, by feed, and the progress of deleting those
-    /// payloads.
-    discarded: BTreeMap<FeedId, Discarded>,
-    dropping: Option<DropScan>,
-    /// The position up to which entries are checked against [`restated`] values.
-    checked: Option<Position>,
+    discards: discarded::Discards,
+    restated: restated::Restated,
     spares: spares::Spares,
     traces: traces::Traces,
     revoked: Revoked,
-    private: private::Private,
+    keyring: keyring::Keyring,
+    locked: private::Locked,
+    /// The bytes of a private space's retained entries.
+    size: u64,
 }
 
 impl<R: Rows> EntryStore<R> {
@@ -122,32 +121,32 @@ impl<R: Rows> EntryStore<R> {
     /// If the rows weren't written by an entry store. This applies to every method that reads them.
     pub fn open(rows: R) -> Result<Self, R::Error> {
         let mut catalog = Catalog::default();
-        let (first, end) = layout::feeds();
-        for row in rows.scan(&first, Some(&end)) {
+        for row in scan_prefix(&rows, &Table::Feeds.prefix()) {
             let (row, value) = row?;
             let (local, id, authority, feed) = layout::read_feed(&row, &value);
             let place = catalog.push(FeedRecord { id, authority, feed });
             assert_eq!(place, local, "feeds are numbered without gaps");
         }
         let last = last(&rows)?;
-        let (first, end) = layout::all_stale();
-        let stale = rows.scan(&first, Some(&end)).map(|row| Ok(layout::read_stale(&row?.0)));
+        let stale = scan_prefix(&rows, &Table::Stale.prefix());
+        let stale = stale.map(|row| Ok(layout::read_stale(&row?.0)));
         let stale = stale.collect::<Result<_, R::Error>>()?;
-        let has_credentials = scan_prefix(&rows, &layout::credentials()).next().is_some();
+        let has_credentials = scan_prefix(&rows, &Table::Credentials.prefix()).next().is_some();
         Ok(Self {
-            discarded: discarded::read(&rows)?,
-            checked: restated::read(&rows)?,
+            discards: discarded::Discards::read(&rows)?,
+            restated: restated::Restated::read(&rows)?,
             spares: spares::Spares::read(&rows)?,
             traces: traces::Traces::read(&rows)?,
             revoked: Revoked::default(),
-            private: private::Private::read(&rows)?,
+            keyring: keyring::Keyring::read(&rows)?,
+            locked: private::Locked::read(&rows)?,
+            size: private::read_size(&rows)?,
             rows,
             catalog,
             last,
             stale,
             has_credentials,
             own: BTreeSet::new(),
-            dropping: None,
         })
     }
 
@@ -214,7 +213,7 @@ impl<R: Rows> EntryStore<R> {
         loop {
             let some = self.order(after).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
             for (at, local, tip) in &some {
-                if !self.counts(*local, *tip)? {
+                if !self.has_effect(*local, *tip)? {
                     continue;
                 }
                 let entry = self
@@ -234,9 +233,7 @@ impl<R: Rows> EntryStore<R> {
 
     /// Returns an entry's position in ingestion order, or `None` if it isn't retained.
     pub fn position(&self, id: &EntryId) -> Result<Option<Position>, R::Error> {
-        let Some(local) = self.local(&id.feed) else { return Ok(None) };
-        let value = self.rows.get(&layout::header(local, tip(id)))?;
-        Ok(value.map(|value| layout::read_header(&value).0))
+        self.catalog.position(&self.rows, id)
     }
 
     /// Returns the header of a retained entry.
@@ -294,7 +291,7 @@ impl<R: Rows> EntryStore<R> {
     pub fn take(&mut self, entry: &Entry, authority: Authority) -> Result<Taken, R::Error> {
         let stripped = self.stripped(entry);
         let entry = stripped.as_ref().unwrap_or(entry);
-        let opened = self.try_open(entry)?;
+        let opened = keyring::try_open(&self.rows, entry)?;
         let entry = opened.as_ref().unwrap_or(entry);
         let (header, node) = (entry.header(), node(entry.header()));
         if node.number > 1 && self.local(&header.feed()).is_none() {
@@ -406,10 +403,11 @@ impl<R: Rows> EntryStore<R> {
         if header.access().is_some() {
             self.rows.put(layout::operation(local, tip), Vec::new())?;
         }
-        self.note_overwrites(entry)?;
-        self.put_changes(local, entry, self.last)?;
-        self.note_origin(entry, self.last)?;
-        self.rows.put(layout::last_position().to_vec(), layout::header_value(self.last, &[]))
+        let at = self.last;
+        self.traces_mut().note_overwrites(entry)?;
+        self.put_changes(local, entry, at)?;
+        self.restated_mut().note_origin(entry, at)?;
+        self.rows.put(Table::LastPosition.prefix().to_vec(), layout::header_value(at, &[]))
     }
 
     /// Applies the most recently stored entry to the collections.
@@ -444,7 +442,7 @@ impl<R: Rows> EntryStore<R> {
         let entry = self.entry(local, tip)?.expect("an entry with a stored header is in the store");
         let mut gone = None;
         if entry.header().access().is_some() {
-            self.note_lost_removal(&entry)?;
+            self.keyring_mut().note_lost_removal(&entry)?;
             gone = Some(entry.header().id());
             self.rows.delete(&layout::operation(local, tip))?;
         }
@@ -472,7 +470,7 @@ impl<R: Rows> EntryStore<R> {
         headers: &[&Checked<Header>],
     ) -> Result<(), R::Error> {
         let Some(evidence) = self.at(local).feed.evidence() else { return Ok(()) };
-        self.private.has_new_evidence = self.private.identity.is_some();
+        self.keyring.on_fork();
         for hash in evidence.pair() {
             let row = layout::witness(local, &hash);
             let kept = Tip { number: evidence.number(), hash };
@@ -561,7 +559,7 @@ fn payload<B: Base>(rows: &B, at: Position, header: &Header) -> Result<Option<Ve
 /// Whether a row is append-only: written once, with a key after all others of its kind. An LSM
 /// engine should store such rows separately, so that they need no compaction.
 pub fn is_appended(row: &[u8]) -> bool {
-    row.first() == Some(&layout::PAYLOADS)
+    row.first() == Some(&Table::Payloads.byte())
 }
 
 /// Returns the id and time of the entry at a position, or `None` if it isn't retained. `feeds`
@@ -604,7 +602,7 @@ pub fn order<B: Base>(
     rows: &B,
     after: Position,
 ) -> impl Iterator<Item = Result<(Position, u32, Tip), B::Error>> {
-    let rows = rows.scan(&layout::order(after.next()), Some(&layout::order_end()));
+    let rows = rows.scan(&layout::order(after.next()), Some(&Table::Order.end()));
     rows.map(|row| row.map(|(row, value)| layout::read_order(&row, &value)))
 }
 
@@ -613,8 +611,17 @@ pub fn order<B: Base>(
 /// # Errors
 /// The rows can't be read.
 pub fn last<B: Base>(rows: &B) -> Result<Position, B::Error> {
-    let value = rows.get(&layout::last_position())?;
+    let value = rows.get(&Table::LastPosition.prefix())?;
     Ok(value.map_or(Position::ZERO, |value| layout::read_header(&value).0))
+}
+
+/// Returns an entry's operations on maps, sets, counters and registers, with their dots.
+fn map_ops(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
+    let id = entry.header().id();
+    (0..).zip(entry.plain().ops()).filter_map(move |(index, (collection, bytes))| {
+        let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;
+        Some((id.dot(index), collection, op))
+    })
 }
 
 fn restore(bytes: &[u8]) -> Checked<Header> {

@@ -86,108 +86,94 @@
 //!
 //! [before]: crate::proto::access::Access::authority_of
 //!
+//! # Parts
+//!
+//! A [`Replica`] decides little itself. It routes each input to the parts that own the state:
+//!
+//! | Part | Owns | Rules |
+//! |---|---|---|
+//! | `SpaceLog` | the entries, access control, and the upkeep of the store | 1, 8, 10, 12 to 15 |
+//! | `Signers` | this node's keys, and the feeds that they extend | 2, 16 |
+//! | `Commits`, `Synced` | the changes and answers that wait for the disk, and what it has | 3 |
+//! | `Sessions` | what each peer has, and is sent | 4 to 6, 11 |
+//! | `BranchLimiter` | how often each peer has replaced a branch | 7 |
+//! | `OwnRole` | the proof that this node was expelled | 11 |
+//! | `Warnings` | what users are told, and until when | 17 |
+//! | `Repairs` | what is written again after removals, forks and compactions | 18, 19 |
+//! | `Encryption` | the current key, and who still lacks keys | 20 |
+//!
+//! A `Writer` borrows the parts that a local entry needs, for the time of one input.
+//!
 //! # Driving a replica
 //!
 //! A replica owns its rows as an [`Overlay`] over a base: it reads the base directly, and outputs
 //! changes. The driver writes them in order and reports when they are synced. A read error is
 //! treated like a failed write. One stream per peer carries messages in order.
 
-mod amending;
+mod branch_limiter;
 mod carrying;
-mod coverage;
+mod clock;
+mod commits;
 mod delivery;
-mod discarding;
-mod expulsion;
-mod import;
-mod ingest;
+mod encryption;
+mod incoming;
 mod late_feeds;
 mod limits;
-mod members;
-mod postdated;
+mod outbox;
+mod random;
 mod reissuing;
 mod rescuing;
 mod restating;
 mod restored;
-mod sealing;
+mod role;
 mod session;
-mod staging;
+mod sessions;
+mod signers;
+mod space_log;
+mod status;
 mod types;
 mod warnings;
-mod writing;
+mod writer;
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    mem,
-    time::Duration,
+use std::{collections::BTreeMap, time::Duration};
+
+use aether_core::{Protocol, PublicKey, SecretKey, Time};
+
+use self::{
+    branch_limiter::BranchLimiter,
+    carrying::Carrying,
+    clock::WallClock,
+    commits::{Commits, Synced},
+    encryption::Encryption,
+    limits::KeeperQuota,
+    outbox::Outbox,
+    random::Random,
+    rescuing::Rescues,
+    restating::Withdrawals,
+    restored::Doubt,
+    role::OwnRole,
+    session::{Context, Session},
+    sessions::Sessions,
+    signers::Signers,
+    space_log::SpaceLog,
+    warnings::{LONG, Warnings},
+    writer::{Abort, Writer, refused},
 };
-
-use aether_core::{Hash, Protocol, PublicKey, SecretKey, Time};
-use rand_chacha::{
-    ChaCha12Rng,
-    rand_core::{Rng as _, SeedableRng as _},
-};
-
 pub use self::{
-    amending::Amendment,
     delivery::{Delivery, SyncError},
-    limits::{Limit, Usage},
-    sealing::DEFAULT_KEEPER_QUOTA,
+    limits::{DEFAULT_KEEPER_QUOTA, Limit, Usage},
     session::SyncPeer,
     types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
+    writer::Amendment,
 };
-use self::{
-    carrying::Carrying,
-    discarding::DropSchedule,
-    expulsion::Expulsion,
-    ingest::IngestError,
-    members::Signer,
-    rescuing::Rescues,
-    restored::Doubt,
-    session::{BranchLimiter, Session, SessionId},
-    staging::ChainFetch,
-    warnings::Warnings,
-};
-use super::sync::{Notice, Row, digest};
 use crate::log::proto::{
-    access::{Access, Incarnations, Pinned},
-    entry::Header,
-    feed::{Feed, Shape},
+    entry::{Run, SpaceRuleError},
     frontier::CitationQueue,
-    id::{EntryId, FeedId, Position, SpaceId},
-    rows::{Base, Overlay},
+    id::{EntryId, FeedId},
+    rows::Base,
     space::{Genesis, Mode},
-    store::EntryStore,
-    time::{Hybrid, Wall},
+    time::Wall,
 };
-
-/// The minimum and maximum interval between rebuilds of collections.
-const MIN_REBUILD_GAP: Duration = Duration::from_secs(10);
-const MAX_REBUILD_GAP: Duration = Duration::from_secs(600);
-
-/// The notifications to emit once a generation of changes is synced.
-#[derive(Clone, Debug, Default)]
-struct Batch {
-    generation: u64,
-    position: Position,
-    held: Vec<(EntryId, Position)>,
-    written: Vec<(u64, Option<EntryId>)>,
-    offered: Vec<(u64, Offered)>,
-    /// Received entries to acknowledge, with the sessions in which they arrived.
-    acks: Vec<(SessionId, u64)>,
-    /// Whether the batch has entries of other authors.
-    foreign: bool,
-    /// The feeds that changed, and the feeds whose fork evidence changed.
-    feeds: BTreeSet<FeedId>,
-    forked: BTreeSet<FeedId>,
-    /// Whether collections changed in ways that the per-entry notifications don't report, and
-    /// whether discarded payloads were dropped.
-    is_rebuilt: bool,
-    is_dropped: bool,
-    /// The rows of the changed feeds, as of this generation.
-    rows: Vec<Row>,
-    /// The last locally signed entry of each feed.
-    own: BTreeMap<FeedId, EntryId>,
-}
 
 /// This node's signing keys for a space.
 #[derive(Clone, Debug)]
@@ -217,72 +203,37 @@ pub enum OpenError<E> {
     Rows(#[source] E),
 }
 
+/// The last entry that a user's request has written, if any.
+type Written<B> = Result<Option<EntryId>, Abort<<B as Base>::Error>>;
+
+/// The parts that write entries of their own accord.
+#[derive(Clone, Debug, Default)]
+struct Repairs {
+    carrying: Carrying,
+    rescues: Rescues,
+    withdrawals: Withdrawals,
+}
+
 /// A replica of one space. See the [module](self).
 #[derive(Clone, Debug)]
 pub struct Replica<B: Base> {
-    config: Config,
-    genesis: Genesis,
-    space: SpaceId,
-    rng: ChaCha12Rng,
-    store: EntryStore<Overlay<B>>,
-    access: Access,
-    incarnations: Incarnations,
-    /// The pins last applied to the feeds of removed authors.
-    pinned: BTreeMap<FeedId, Pinned>,
-    /// Entries that a removal pins, but that are still missing along with some of their ancestors.
-    awaited: BTreeSet<EntryId>,
-    /// The next entry expected for each of those chains.
-    staging: BTreeMap<EntryId, ChainFetch>,
-    /// Unverified first headers that peers sent for feeds that no replica retains.
-    credentials: BTreeMap<FeedId, Header>,
-    /// The signer for this node's writes.
-    own: Signer,
-    /// The signer for access changes, if this node has an owner's key.
-    owner: Option<Signer>,
-    /// The last entry that was signed with a [borrowed](Self::as_owner) owner's key, and its time.
-    borrowed: Option<(EntryId, Hybrid)>,
-    sealing: sealing::Sealing,
+    log: SpaceLog<B>,
+    synced: Synced,
+    commits: Commits,
+    signers: Signers,
+    role: OwnRole,
+    encryption: Encryption,
     citations: CitationQueue,
-    sessions: BTreeMap<PublicKey, Session>,
-    /// Number of sessions started so far.
-    session_count: u64,
+    sessions: Sessions,
     branch_limiter: BranchLimiter,
-    /// The last wall clock reading, and when it was taken.
-    clock: (Time, Wall),
-    /// The first wall clock reading, and the latest timestamp that this node ever wrote.
-    started_at: Option<Wall>,
-    latest: Option<Hybrid>,
-    warnings: Warnings,
-    /// The proof that this node was expelled, if it hasn't received the removal itself.
-    expulsion: Option<Expulsion>,
-    notices: VecDeque<(PublicKey, Notice)>,
-    /// The state synced to disk: the summary row of each feed, and the last position.
-    rows: BTreeMap<FeedId, Row>,
-    synced: Position,
-    digest: Option<Hash>,
-    /// The changes of the current input, and earlier batches that aren't synced yet.
-    batch: Batch,
-    unsynced: VecDeque<Batch>,
-    /// The time of the last rebuild, and the minimum interval until the next.
-    rebuilt: (Time, Duration),
-    /// The schedule for dropping discarded payloads, if any remain.
-    dropping: Option<DropSchedule>,
-    /// When a withdrawal that was refused is tried again.
-    next_withdrawal: Time,
-    carrying: Carrying,
-    /// The last entry of the feed that withdraws restated values.
-    last_withdrawal: Option<EntryId>,
+    repairs: Repairs,
     doubt: Doubt,
-    rescues: Rescues,
+    keeper_quota: KeeperQuota,
+    warnings: Warnings,
+    clock: WallClock,
+    random: Random,
+    outbox: Outbox,
     failed: bool,
-    outputs: VecDeque<Output>,
-}
-
-/// Whether a feed can continue after an entry: it is the last one, and the feed isn't forked.
-fn ends_with(feed: &Feed, last: &EntryId) -> bool {
-    let is_open = matches!(feed.shape(), Shape::Open(_));
-    let is_last = matches!(feed.tips()[..], [tip] if tip.hash == last.hash);
-    is_open && is_last && feed.evidence().is_none()
 }
 
 impl<B: Base> Replica<B> {
@@ -300,329 +251,330 @@ impl<B: Base> Replica<B> {
         base: B,
         own: impl IntoIterator<Item = EntryId>,
     ) -> Result<Self, OpenError<B::Error>> {
-        let access = Access::new(genesis.clone());
-        let access = access.map_err(|_| OpenError::Mode(genesis.mode()))?;
-        let store = EntryStore::open(Overlay::new(base)).map_err(OpenError::Rows)?;
-        let goes_on =
-            |id: &EntryId| store.known(&id.feed).is_some_and(|known| ends_with(known.feed(), id));
-        let own: BTreeMap<PublicKey, FeedId> =
-            own.into_iter().filter(goes_on).map(|id| (id.feed.author, id.feed)).collect();
-        let signer = |key: SecretKey| {
-            let feed = own.get(&key.public()).copied();
-            Signer::new(key, feed)
-        };
-        let owner = keys.owner.filter(|key| genesis.is_owner(&key.public()));
-        let feeds = store.catalog().feeds().iter();
-        let rows = feeds.map(|known| (known.id(), Row::of(known.id(), known.feed())));
-        let rows: BTreeMap<FeedId, Row> = rows.filter(|(_, row)| !row.is_empty()).collect();
+        let log = SpaceLog::open(&config, genesis, base)?;
+        let signers = Signers::new(keys, own, &log);
         let mut replica = Self {
-            space: genesis.space_id(),
-            rng: ChaCha12Rng::from_seed(seed),
-            synced: store.last(),
+            synced: Synced::of(log.store()),
+            commits: Commits::new(config.max_writes),
+            role: OwnRole::new(signers.me()),
+            encryption: Encryption::new(signers.me(), log.genesis().is_private()),
             citations: CitationQueue::default(),
-            access,
-            incarnations: late_feeds::incarnations(&config),
-            pinned: BTreeMap::new(),
-            awaited: BTreeSet::new(),
-            staging: BTreeMap::new(),
-            credentials: BTreeMap::new(),
-            own: signer(keys.own),
-            owner: owner.map(signer),
-            borrowed: None,
-            sealing: sealing::Sealing::default(),
-            sessions: BTreeMap::new(),
-            session_count: 0,
+            sessions: Sessions::new(config.max_sessions),
             branch_limiter: BranchLimiter::default(),
-            clock: (Time::ZERO, Wall::default()),
-            started_at: None,
-            latest: None,
-            warnings: Warnings::new(),
-            expulsion: None,
-            notices: VecDeque::new(),
-            digest: None,
-            batch: Batch::default(),
-            unsynced: VecDeque::new(),
-            rebuilt: (Time::ZERO, Duration::ZERO),
-            dropping: store.is_dropping().then(|| DropSchedule::new(Time::ZERO)),
-            next_withdrawal: Time::ZERO,
-            carrying: Carrying::default(),
-            last_withdrawal: None,
+            repairs: Repairs::default(),
             doubt: Doubt::default(),
-            rescues: Rescues::default(),
+            keeper_quota: KeeperQuota::default(),
+            warnings: Warnings::default(),
+            clock: WallClock::default(),
+            random: Random::new(seed),
+            outbox: Outbox::default(),
             failed: false,
-            outputs: VecDeque::new(),
-            config,
-            genesis,
-            store,
-            rows,
+            log,
+            signers,
         };
         replica.load().map_err(OpenError::Rows)?;
         Ok(replica)
     }
 
-    /// Reads what a replica keeps in memory.
+    /// Reads what the parts keep in memory.
     fn load(&mut self) -> Result<(), B::Error> {
-        let keys = self.owner.iter().chain([&self.own]).map(|signer| signer.key.public());
-        self.store.own(keys.collect::<Vec<_>>());
-        if self.genesis.is_private() {
-            self.store.decrypt_as(self.own.key.clone());
+        self.log.store_mut().own(self.signers.keys().collect::<Vec<_>>());
+        if self.log.genesis().is_private() {
+            self.log.store_mut().keyring_mut().decrypt_as(self.signers.key().clone());
         }
-        self.load_access()?;
-        self.load_expulsion()?;
-        self.load_doubt()?;
-        self.load_last_times()
-    }
-
-    /// Returns the entry store, including unsynced changes.
-    pub const fn book(&self) -> &EntryStore<Overlay<B>> {
-        &self.store
+        self.log.load_access()?;
+        self.pass_on_changes(Time::ZERO);
+        self.role.load(&self.log)?;
+        self.doubt = Doubt::load(self.log.store().rows(), self.owns())?;
+        self.signers.load_times(&self.log, &self.synced)
     }
 
     /// Returns the base, which the driver must write before it reports a generation as persisted.
     pub const fn base_mut(&mut self) -> &mut B {
-        self.store.rows_mut().base_mut()
+        self.log.store_mut().rows_mut().base_mut()
     }
 
-    /// The genesis of the space.
-    pub const fn genesis(&self) -> &Genesis {
-        &self.genesis
+    /// Returns the feed that the next local entry extends or starts. The feed stays the same unless
+    /// it is retired, for example because the disk turns out to be an old copy (rule 2).
+    pub fn own_feed(&mut self, now: Time) -> FeedId {
+        self.writer(now).own_feed()
     }
 
-    /// Returns the local feed, if this incarnation of the data folder has written one.
-    pub const fn own(&self) -> Option<FeedId> {
-        self.own.feed
+    /// Makes changes of access in one commit, up to the first that is refused. It is answered like
+    /// a write.
+    pub fn amend(&mut self, now: Time, token: u64, amendments: &[Amendment]) {
+        self.request(now, token, |replica| {
+            replica.check_not_busy()?;
+            replica.writer(now).amend(amendments)
+        });
     }
 
-    /// Whether this node would sign the feed's next entry, with its own key or an owner's.
-    pub fn continues(&self, feed: &FeedId) -> bool {
-        let signers = self.owner.iter().chain([&self.own]);
-        signers.into_iter().any(|signer| signer.feed == Some(*feed))
-    }
-
-    /// Returns the space's access control state.
-    pub const fn access(&self) -> &Access {
-        &self.access
-    }
-
-    /// Returns the position up to which everything is synced.
-    pub const fn synced(&self) -> Position {
-        self.synced
-    }
-
-    /// Whether all changes are synced, including deletions.
-    pub fn is_synced(&self) -> bool {
-        self.unsynced.is_empty()
-    }
-
-    /// Returns the synced row of each feed.
-    pub const fn rows(&self) -> &BTreeMap<FeedId, Row> {
-        &self.rows
-    }
-
-    /// Returns the digest of the synced state. Equal digests mean equal entries.
-    pub fn digest(&mut self) -> Hash {
-        *self.digest.get_or_insert_with(|| digest(self.rows.values()))
-    }
-
-    /// Peers with a session.
-    pub fn peers(&self) -> impl Iterator<Item = PublicKey> {
-        self.sessions.keys().copied()
-    }
-
-    /// Whether a failed read or write has stopped the replica.
-    pub const fn has_failed(&self) -> bool {
-        self.failed
-    }
-
-    fn wall(&self, now: Time) -> Wall {
-        Wall::at(self.clock, now)
-    }
-
-    /// Returns a random fraction of a duration.
-    fn jitter(&mut self, of: Duration) -> Duration {
-        let micros = u64::try_from(of.as_micros()).unwrap_or(u64::MAX).max(1);
-        Duration::from_micros(self.rng.next_u64() % micros)
-    }
-
-    /// Rebuilds collections that had entries evicted. A Byzantine author can trigger this, so it
-    /// runs at most every ten seconds, and backs off if evictions continue.
-    fn rebuild(&mut self, now: Time) -> Result<(), B::Error> {
-        if self.rebuild_due().is_none_or(|due| now < due) {
-            return Ok(());
+    /// Lets `act` sign with an owner's key that this node doesn't keep. Any other key is ignored.
+    pub fn as_owner<T>(
+        &mut self,
+        now: Time,
+        key: &SecretKey,
+        act: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let is_borrowed = self.signers.borrow(key, self.clock.at(now), &self.log);
+        let outcome = act(self);
+        if is_borrowed {
+            self.signers.give_back(&self.log);
         }
-        for collection in self.store.stale().clone() {
-            self.store.rebuild(&collection)?;
+        outcome
+    }
+
+    /// Takes the keys that were given to another recipient, such as this node's person. It is
+    /// answered like a write.
+    pub fn take_keys_of(&mut self, now: Time, token: u64, recipient: &SecretKey) {
+        self.request(now, token, |replica| {
+            let space = replica.log.space();
+            replica.log.store_mut().keyring_mut().take_keys_of(&space, recipient)?;
+            Ok(None)
+        });
+    }
+
+    /// Restates the values of these entries that are still live. It is answered like a write.
+    #[cfg(any(feature = "net", test))]
+    pub(crate) fn restate(&mut self, now: Time, token: u64, entries: &[EntryId]) {
+        self.request(now, token, |replica| restating::restate(&mut replica.writer(now), entries));
+    }
+
+    /// Notes that the base may be an old copy. The next input stores that.
+    #[cfg(any(feature = "net", test))]
+    pub(crate) const fn note_restored(&mut self) {
+        self.doubt.set(self.owns());
+    }
+
+    /// Decides on a compaction that discards entries with several operations.
+    #[cfg(any(feature = "net", test))]
+    pub(crate) const fn admit_compaction(&mut self) -> bool {
+        self.doubt.admit_compaction()
+    }
+
+    /// Sets the bytes of entries that this node accepts as a keeper.
+    pub const fn set_keeper_quota(&mut self, bytes: u64) {
+        self.keeper_quota.set(bytes);
+    }
+
+    /// Applies the keeper's quota whatever role the space gives this node.
+    pub const fn keep_for_others(&mut self) {
+        self.keeper_quota.apply_always();
+    }
+
+    /// Warns of a document that is near a limit. The replica doesn't read documents itself.
+    pub fn report_usage(&mut self, now: Time, usage: Usage) {
+        self.warn(now, Warning::NearLimit(usage), LONG);
+    }
+
+    /// Stops sending entries to a peer whose stream is congested. Returns `false` if there is no
+    /// session, or it is already paused.
+    pub fn pause(&mut self, peer: &PublicKey) -> bool {
+        self.sessions.get_mut(peer).is_some_and(|session| session.set_paused(true))
+    }
+
+    /// Ends a [pause](Self::pause). Poll the outputs afterwards.
+    pub fn resume(&mut self, now: Time, peer: PublicKey) {
+        let Some((session, mut cx)) = self.session(now, &peer) else { return };
+        session.set_paused(false);
+        if let Err(error) = session.pump(&mut cx) {
+            self.on_unreadable(&error);
         }
-        self.batch.is_rebuilt = true;
-        let (last, gap) = self.rebuilt;
-        let is_calm = now.since(last) >= gap * 4;
-        let gap = if is_calm { MIN_REBUILD_GAP } else { (gap * 2).min(MAX_REBUILD_GAP) };
-        self.rebuilt = (now, gap);
+    }
+
+    /// Returns the next encoded [`Notice`](super::sync::Notice) and its recipient. Send it like a
+    /// message, after the outputs of the same input. Replicas converge without notices, but can't
+    /// say why they don't.
+    pub fn poll_notice(&mut self) -> Option<(PublicKey, Vec<u8>)> {
+        self.outbox.pop_notice()
+    }
+
+    fn writer(&mut self, now: Time) -> Writer<'_, B> {
+        self.writer_with_repairs(now).0
+    }
+
+    fn writer_with_repairs(&mut self, now: Time) -> (Writer<'_, B>, &mut Repairs) {
+        let Self { log, signers, role, encryption, citations, random, repairs, .. } = self;
+        let wall = self.clock.at(now);
+        (Writer { now, wall, log, signers, role, encryption, citations, random }, repairs)
+    }
+
+    fn sessions(&mut self, now: Time) -> (&mut Sessions, Context<'_, B>) {
+        let Self { sessions, log, signers, role, synced, random, outbox, .. } = self;
+        let wall = self.clock.at(now);
+        (sessions, Context { now, wall, log, signers, role, synced, random, outbox })
+    }
+
+    fn session(&mut self, now: Time, peer: &PublicKey) -> Option<(&mut Session, Context<'_, B>)> {
+        let (sessions, cx) = self.sessions(now);
+        Some((sessions.get_mut(peer)?, cx))
+    }
+
+    fn quota(&self) -> Option<u64> {
+        self.keeper_quota.get(&self.log, &self.role)
+    }
+
+    fn warn(&mut self, now: Time, warning: Warning, lasts: Duration) {
+        self.warnings.issue(now, warning, lasts, &mut self.outbox);
+    }
+
+    fn announce(&mut self, now: Time) {
+        let (sessions, mut cx) = self.sessions(now);
+        sessions.announce(&mut cx);
+    }
+
+    /// Tells the signers what has changed in the log, and the sessions what has changed in both.
+    fn pass_on_changes(&mut self, now: Time) {
+        self.writer(now).follow_log();
+        if self.log.take_new_readers() {
+            self.sessions.admit(&self.log);
+        }
+        if self.signers.take_retired() {
+            self.sessions.iter_mut().for_each(Session::restart_push);
+        }
+        for feed in self.signers.take_outrun() {
+            self.outbox.push(Output::Outrun { feed });
+        }
+    }
+
+    /// Records a wall clock reading, which may reveal that local entries are dated in the future.
+    fn set_clock(&mut self, now: Time, wall: Wall) {
+        self.clock.set(now, wall);
+        self.signers.retire_postdated(wall);
+        self.pass_on_changes(now);
+        if let Some(until) = self.signers.postdated(wall).map(|latest| latest.due()) {
+            self.warn(now, Warning::Waiting { until }, until.since(wall));
+        }
+    }
+
+    fn check_not_busy(&self) -> Result<(), Abort<B::Error>> {
+        if self.commits.is_busy() { Err(refused(WriteError::Busy)) } else { Ok(()) }
+    }
+
+    /// Runs a write that needs a role.
+    fn write(&mut self, now: Time, token: u64, write: impl FnOnce(Writer<'_, B>) -> Written<B>) {
+        self.request(now, token, |replica| {
+            if replica.role.is_expelled() {
+                return Err(refused(WriteError::NotGranted));
+            }
+            replica.check_not_busy()?;
+            write(replica.writer(now))
+        });
+    }
+
+    fn discard(&mut self, now: Time, runs: &BTreeMap<FeedId, Vec<Run>>) -> Written<B> {
+        self.check_not_busy()?;
+        if !self.owns() {
+            return Err(refused(SpaceRuleError::Discard));
+        }
+        let (mut writer, repairs) = self.writer_with_repairs(now);
+        repairs.withdrawals.finish(&mut writer)?;
+        writer.discard(runs)
+    }
+
+    /// Runs a user's request, and answers it once its changes are synced.
+    fn request(&mut self, now: Time, token: u64, act: impl FnOnce(&mut Self) -> Written<B>) {
+        let outcome = self.run(now, |replica| match act(replica) {
+            Ok(last) => Ok(Ok(last)),
+            Err(Abort::Refused(why)) => Ok(Err(why)),
+            Err(Abort::Rows(error)) => Err(error),
+        });
+        match outcome.unwrap_or(Err(WriteError::Failed)) {
+            Ok(last) => self.commits.answer_write(token, last),
+            Err(why) => self.outbox.refuse(token, why),
+        }
+        self.commit();
+    }
+
+    /// Runs an input that has no answer.
+    fn step(&mut self, now: Time, act: impl FnOnce(&mut Self) -> Result<(), B::Error>) {
+        self.run(now, act);
+        self.commit();
+    }
+
+    /// Runs `act`, and then the repairs that it calls for. Returns `None` if the disk has failed.
+    fn run<T>(
+        &mut self,
+        now: Time,
+        act: impl FnOnce(&mut Self) -> Result<T, B::Error>,
+    ) -> Option<T> {
+        if self.failed {
+            return None;
+        }
+        let outcome = act(self).and_then(|value| self.after_input(now).map(|()| value));
+        outcome.map_err(|error| self.on_unreadable(&error)).ok()
+    }
+
+    fn after_input(&mut self, now: Time) -> Result<(), B::Error> {
+        self.pass_on_changes(now);
+        self.log.activate_keys()?;
+        let clock = self.clock;
+        let (mut writer, repairs) = self.writer_with_repairs(now);
+        let carried = repairs.carrying.carry(&mut writer, &mut repairs.withdrawals, &clock)?;
+        self.pass_on_changes(now);
+        if let Some(warning) = carried.warning {
+            self.warn(now, warning, LONG);
+        }
+        if carried.has_spares {
+            self.announce(now);
+        }
+        self.encryption.schedule_pass(now, &mut self.log, &mut self.random);
+        self.doubt.store(self.log.store_mut().rows_mut())
+    }
+
+    fn commit(&mut self) {
+        if !self.failed {
+            self.commits.commit(&mut self.log, self.signers.take_signed(), &mut self.outbox);
+        }
+    }
+
+    fn on_persisted(&mut self, now: Time, generation: u64) -> Result<(), B::Error> {
+        self.log.store_mut().rows_mut().settled(generation);
+        let durable = self.commits.on_persisted(generation, &mut self.synced, &mut self.outbox);
+        self.sessions.acknowledge(&durable.acks, &mut self.outbox);
+        for feed in durable.forked {
+            self.announce_fork(now, feed)?;
+        }
+        self.role.review(&mut self.log)?;
+        let is_all_synced = self.is_synced();
+        let (sessions, mut cx) = self.sessions(now);
+        sessions.on_synced(&mut cx, is_all_synced)?;
+        if durable.needs_announcing {
+            sessions.announce(&mut cx);
+        }
         Ok(())
     }
 
-    fn rebuild_due(&self) -> Option<Time> {
-        let (last, gap) = self.rebuilt;
-        (!self.store.stale().is_empty() && !self.store.is_unlocking()).then_some(last + gap)
+    fn announce_fork(&mut self, now: Time, feed: FeedId) -> Result<(), B::Error> {
+        let Some(evidence) = self.log.store().evidence(&feed) else { return Ok(()) };
+        self.signers.retire_stale(feed);
+        self.pass_on_changes(now);
+        self.outbox.push(Output::Forked { feed, evidence });
+        let (sessions, mut cx) = self.sessions(now);
+        sessions.iter().try_for_each(|session| session.send_evidence(&mut cx, &feed))
+    }
+
+    fn on_timeout(&mut self, now: Time) -> Result<(), B::Error> {
+        self.log.tend(now)?;
+        let (mut writer, repairs) = self.writer_with_repairs(now);
+        writer.share_keys()?;
+        repairs.withdrawals.withdraw_some(&mut writer)?;
+        repairs.rescues.rescue(&mut writer)?;
+        self.pass_on_changes(now);
+        let (sessions, mut cx) = self.sessions(now);
+        sessions.tick(&mut cx);
+        Ok(())
+    }
+
+    fn on_unreadable(&mut self, error: &B::Error) {
+        self.outbox.push(Output::Unreadable { error: error.to_string() });
+        self.fail();
     }
 
     fn fail(&mut self) {
         self.failed = true;
-        self.batch = Batch::default();
-        for batch in mem::take(&mut self.unsynced) {
-            batch.written.into_iter().for_each(|(token, _)| self.refuse_failed(token));
-            batch.offered.into_iter().for_each(|(token, _)| self.refuse_failed(token));
-        }
-        for (peer, _) in mem::take(&mut self.sessions) {
-            self.outputs.push_back(Output::Close { peer, fault: None });
-        }
-    }
-
-    /// Finishes an input by emitting its changes for persistence.
-    fn seal(&mut self) {
-        let (generation, changes) = self.store.rows_mut().seal();
-        if changes.is_empty() {
-            // This input changed nothing, so its notifications wait only for earlier changes to be
-            // synced.
-            let Batch { acks, written, offered, .. } = mem::take(&mut self.batch);
-            match self.unsynced.back_mut() {
-                Some(last) => {
-                    last.acks.extend(acks);
-                    last.written.extend(written);
-                    last.offered.extend(offered);
-                }
-                None => {
-                    self.emit_written(written);
-                    self.emit_offered(offered);
-                }
-            }
-            return;
-        }
-        let mut batch = mem::take(&mut self.batch);
-        (batch.generation, batch.position) = (generation, self.store.last());
-        let known = batch.feeds.iter().filter_map(|feed| self.store.known(feed));
-        batch.rows = known.map(|known| Row::of(known.id(), known.feed())).collect();
-        let own = mem::take(&mut batch.own).into_values().collect();
-        self.outputs.push_back(Output::Persist { generation, changes, own });
-        self.unsynced.push_back(batch);
-    }
-
-    fn emit_written(&mut self, written: Vec<(u64, Option<EntryId>)>) {
-        let written = written.into_iter();
-        self.outputs.extend(written.map(|(token, id)| Output::Written { token, id }));
-    }
-
-    fn on_persisted(&mut self, now: Time, generation: u64) -> Result<(), B::Error> {
-        self.store.rows_mut().settled(generation);
-        let mut acks = Vec::new();
-        let mut forked = BTreeSet::new();
-        let mut foreign = false;
-        while self.unsynced.front().is_some_and(|batch| batch.generation <= generation) {
-            let Some(batch) = self.unsynced.pop_front() else { break };
-            self.synced = batch.position;
-            self.digest = None;
-            for row in batch.rows {
-                match row.is_empty() {
-                    true => drop(self.rows.remove(&row.feed())),
-                    false => drop(self.rows.insert(row.feed(), row)),
-                }
-            }
-            let held = batch.held.into_iter();
-            self.outputs.extend(held.map(|(id, position)| Output::Held { id, position }));
-            if batch.is_rebuilt {
-                self.outputs.push_back(Output::Rebuilt);
-            }
-            if batch.is_dropped {
-                self.outputs.push_back(Output::Dropped);
-            }
-            self.emit_written(batch.written);
-            self.emit_offered(batch.offered);
-            acks.extend(batch.acks);
-            forked.extend(batch.forked);
-            foreign |= batch.foreign;
-        }
-        for (sender, n) in &acks {
-            self.resolve(*sender, *n, true);
-        }
-        // One acknowledgement covers everything that one sync made durable.
-        for (peer, _) in acks.into_iter().map(|(sender, _)| sender).collect::<BTreeSet<_>>() {
-            self.acknowledge(peer);
-        }
-        for feed in forked {
-            self.announce_fork(feed)?;
-        }
-        self.review_expulsion()?;
-        self.wake_sessions(now);
-        if foreign {
-            self.schedule_announce(now);
-        }
-        for peer in self.sessions.keys().copied().collect::<Vec<_>>() {
-            self.pump(now, peer)?;
-        }
-        Ok(())
-    }
-
-    fn announce_fork(&mut self, feed: FeedId) -> Result<(), B::Error> {
-        let Some(evidence) = self.store.evidence(&feed) else { return Ok(()) };
-        self.retire_stale(feed);
-        self.outputs.push_back(Output::Forked { feed, evidence });
-        for peer in self.sessions.keys().copied().collect::<Vec<_>>() {
-            self.send_evidence(peer, &feed)?;
-        }
-        Ok(())
-    }
-
-    fn after_input(&mut self, now: Time) -> Result<(), B::Error> {
-        self.store.activate_keys(&self.access, false)?;
-        self.carry(now)?;
-        self.schedule_sharing(now);
-        self.store_doubt()
-    }
-
-    fn on_input(&mut self, now: Time, input: Input) -> Result<(), B::Error> {
-        match input {
-            Input::Wall(wall) => self.set_clock(now, wall),
-            Input::Connected { peer, opens } => self.on_connected(now, peer, opens),
-            Input::Disconnected { peer } => drop(self.sessions.remove(&peer)),
-            Input::Message { from, bytes } => match self.on_message(now, from, &bytes) {
-                Ok(()) => {}
-                Err(IngestError::Rows(error)) => return Err(error),
-                Err(IngestError::Fault(fault)) => {
-                    self.sessions.remove(&from);
-                    let fault = Some(fault);
-                    self.outputs.push_back(Output::Close { peer: from, fault });
-                }
-            },
-            Input::Write { token, .. }
-            | Input::Edit { token, .. }
-            | Input::Change { token, .. }
-                if self.expulsion.is_some() =>
-            {
-                self.refuse(token, WriteError::NotGranted);
-            }
-            Input::Write { token, draft, cites } => self.write(now, token, draft, &cites)?,
-            Input::Edit { token, edits } => self.edit(now, token, &edits)?,
-            Input::Change { token, member, change } => {
-                let outcome = self.sign_amendments(now, &[Amendment::of(member, change)])?;
-                self.answer(token, outcome);
-            }
-            Input::Discard { token, runs } => self.discard_all(now, token, &runs)?,
-            Input::Offer { token, records } => self.offer_all(now, token, records)?,
-            Input::Compare { peer } => self.compare_soon(now, peer),
-            Input::Persisted { generation } => self.on_persisted(now, generation)?,
-            Input::Failed => self.fail(),
-            Input::Timeout => {
-                self.tend_keys(now)?;
-                self.drop_some(now)?;
-                self.rebuild(now)?;
-                self.withdraw_some(now)?;
-                self.rescue(now)?;
-                for peer in self.sessions.keys().copied().collect::<Vec<_>>() {
-                    self.tick(now, peer);
-                }
-            }
-        }
-        Ok(())
+        self.commits.fail(&mut self.outbox);
+        self.sessions.close_all(&mut self.outbox);
     }
 }
 
@@ -631,44 +583,71 @@ impl<B: Base> Protocol for Replica<B> {
     type Output = Output;
 
     fn handle(&mut self, now: Time, input: Input) {
-        let token = match &input {
-            Input::Write { token, .. }
-            | Input::Edit { token, .. }
-            | Input::Change { token, .. }
-            | Input::Discard { token, .. }
-            | Input::Offer { token, .. } => Some(*token),
-            _ => None,
-        };
         match input {
-            Input::Wall(_) | Input::Failed => drop(self.on_input(now, input)),
-            Input::Connected { peer, .. } if self.failed => {
-                self.outputs.push_back(Output::Close { peer, fault: None });
+            Input::Wall(wall) => self.set_clock(now, wall),
+            Input::Failed => self.fail(),
+            Input::Connected { peer, .. } if self.failed => self.outbox.close(peer, None),
+            Input::Connected { peer, opens } => self.step(now, |replica| {
+                let (sessions, mut cx) = replica.sessions(now);
+                sessions.start(&mut cx, peer, opens);
+                Ok(())
+            }),
+            Input::Disconnected { peer } => self.step(now, |replica| {
+                replica.sessions.remove(&peer);
+                Ok(())
+            }),
+            Input::Compare { peer } => self.step(now, |replica| {
+                let (sessions, mut cx) = replica.sessions(now);
+                sessions.compare_now(&mut cx, &peer);
+                Ok(())
+            }),
+            Input::Message { from, bytes } => {
+                self.step(now, |replica| replica.on_message(now, from, &bytes));
             }
-            _ if self.failed => token.into_iter().for_each(|token| self.refuse_failed(token)),
-            _ => match self.on_input(now, input).and_then(|()| self.after_input(now)) {
-                Ok(()) => self.seal(),
-                Err(error) => {
-                    self.outputs.push_back(Output::Unreadable { error: error.to_string() });
-                    self.fail();
-                    token.into_iter().for_each(|token| self.refuse_failed(token));
+            Input::Write { token, draft, cites } => {
+                self.write(now, token, |mut writer| writer.write(draft, &cites).map(Some));
+            }
+            Input::Edit { token, edits } => {
+                self.write(now, token, |mut writer| writer.edit(&edits))
+            }
+            Input::Change { token, member, change } => {
+                self.write(now, token, |mut writer| writer.amend(&[Amendment::of(member, change)]));
+            }
+            Input::Discard { token, runs } => {
+                self.request(now, token, |replica| replica.discard(now, &runs));
+            }
+            Input::Offer { token, records } => {
+                match self.run(now, |replica| replica.import(now, records)) {
+                    Some(offered) => self.commits.answer_offer(token, offered),
+                    None => self.outbox.refuse(token, WriteError::Failed),
                 }
-            },
+                self.commit();
+            }
+            Input::Persisted { generation } => {
+                self.step(now, |replica| replica.on_persisted(now, generation));
+            }
+            Input::Timeout => self.step(now, |replica| replica.on_timeout(now)),
         }
     }
 
     fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.outbox.pop()
     }
 
     fn poll_timeout(&self) -> Option<Time> {
         if self.failed {
             return None;
         }
-        let dropping = self.dropping.map(|dropping| dropping.due);
-        let sessions = self.sessions.values().map(Session::deadline).filter(|at| *at < Time::MAX);
-        let sessions =
-            sessions.chain(self.withdrawal_due()).chain(self.rescue_due()).chain(self.keys_due());
-        sessions.chain(self.rebuild_due()).chain(dropping).chain(self.carry_due()).min()
+        let Repairs { carrying, rescues, withdrawals } = &self.repairs;
+        let all = [
+            self.log.due(),
+            self.sessions.due(),
+            self.encryption.due(),
+            carrying.due(&self.log, &self.signers, &self.clock),
+            rescues.due(&self.log),
+            withdrawals.due(&self.log),
+        ];
+        all.into_iter().flatten().min()
     }
 }
 

@@ -23,12 +23,12 @@ use super::{Commit, Driver, Keyspaces, SpaceStore, StartError, opening::seed};
 use crate::{
     log::proto::{
         id::{EntryId, FeedId, SpaceId},
-        rows::Base as _,
+        rows::{Base as _, Table},
     },
     replication::proto::lineage::{Lineage, Mark, Start},
 };
 
-const ROW: u8 = 255;
+const ROW: u8 = Table::SavedTips.byte();
 const BOOT: Domain = Domain::new("aether 2026-12 marker identity v1");
 /// The log and the marker of earlier releases.
 pub(super) const OLD_LOG: &str = "space-ends";

@@ -10,7 +10,7 @@ use aether_core::{
 use crate::log::proto::{
     entry::{Collection, Kind},
     id::{Dot, EntryId, FeedId, Position, Tag},
-    rows::Base,
+    rows::{Base, Table},
     time::Hybrid,
 };
 
@@ -72,9 +72,9 @@ pub trait Applied<R: Base>: Entries<R> {
 }
 
 /// The first byte of a key's row.
-const KEY: u8 = 1;
+const KEY: u8 = Table::MapKeys.byte();
 /// The first byte of the row for a dot that was removed before it arrived.
-const MISSING: u8 = 2;
+const MISSING: u8 = Table::MissingDots.byte();
 
 /// A live dot: a value with its origin and time.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use super::{ops::Change, rows};
 use crate::log::proto::{
     entry::Collection,
     id::Position,
-    rows::{Base, Rows, scan_prefix},
+    rows::{Base, Rows, Table, scan_prefix},
 };
 
 /// The first byte of a spilled slot's row.
-const SLOT: u8 = 16;
+const SLOT: u8 = Table::MapSlots.byte();
 
 /// Maximum number of slots stored inline in a key's row. Beyond that each spills into its own row,
 /// so the cost of a write doesn't grow with concurrent writers. Tests use a lower limit.

@@ -80,6 +80,30 @@ impl Catalog {
         &self.feeds[to_index(local)]
     }
 
+    /// Whether no entry of a feed is retained.
+    pub(crate) fn holds_none_of(&self, feed: &FeedId) -> bool {
+        self.known(feed).is_none_or(|known| known.feed().tips().is_empty())
+    }
+
+    /// Returns an entry's position in ingestion order, or `None` if it isn't retained.
+    pub(super) fn position<R: Base>(
+        &self,
+        rows: &R,
+        id: &EntryId,
+    ) -> Result<Option<Position>, R::Error> {
+        let Some(local) = self.local(&id.feed) else { return Ok(None) };
+        let value = rows.get(&layout::header(local, super::tip(id)))?;
+        Ok(value.map(|value| layout::read_header(&value).0))
+    }
+
+    /// Whether a retained entry has an effect.
+    pub(super) fn counts<R: Base>(&self, rows: &R, local: u32, tip: Tip) -> Result<bool, R::Error> {
+        match self.at(local).feed().shape() {
+            Shape::Open(_) => Ok(true),
+            Shape::Pinned(_) => Ok(rows.get(&layout::uncounted(local, tip))?.is_none()),
+        }
+    }
+
     pub(super) fn at_mut(&mut self, local: u32) -> &mut FeedRecord {
         &mut self.feeds[to_index(local)]
     }
@@ -133,7 +157,7 @@ impl<R: Base> Applied<R> for Catalog {
         }
         match latest {
             None => Ok(dot.number > base.number),
-            Some(latest) => Ok(Some(latest) > position(rows, self, at)?),
+            Some(latest) => Ok(Some(latest) > self.position(rows, at)?),
         }
     }
 
@@ -161,14 +185,4 @@ impl<R: Base> Applied<R> for Catalog {
         }
         Ok(at.hash == earlier.hash)
     }
-}
-
-fn position<R: Base>(
-    rows: &R,
-    catalog: &Catalog,
-    id: &EntryId,
-) -> Result<Option<Position>, R::Error> {
-    let Some(local) = catalog.local(&id.feed) else { return Ok(None) };
-    let value = rows.get(&layout::header(local, Tip { number: id.number, hash: id.hash }))?;
-    Ok(value.map(|value| layout::read_header(&value).0))
 }

@@ -14,7 +14,7 @@ use crate::log::proto::{
     feed::Tip,
     id::{FeedId, Position},
     map,
-    rows::{Rows, scan_prefix},
+    rows::{Rows, Table, scan_prefix},
 };
 
 /// Number of entry references read per batch.
@@ -54,10 +54,54 @@ impl Discarded {
     }
 }
 
+/// The entries whose payloads an owner discarded, and the progress of deleting those payloads.
+#[derive(Clone, Debug)]
+pub(super) struct Discards {
+    feeds: BTreeMap<FeedId, Discarded>,
+    scan: Option<DropScan>,
+}
+
+impl Discards {
+    pub(super) fn read<R: Rows>(rows: &R) -> Result<Self, R::Error> {
+        let rows = scan_prefix(rows, &Table::Discarded.prefix());
+        let feeds = rows.map(|row| row.map(|(row, value)| layout::read_discarded(&row, &value)));
+        Ok(Self { feeds: feeds.collect::<Result<_, _>>()?, scan: None })
+    }
+
+    fn contains(&self, feed: &FeedId, number: u64) -> bool {
+        self.feeds.get(feed).is_some_and(|discarded| discarded.contains(number))
+    }
+
+    fn is_due(&self) -> bool {
+        self.feeds.values().any(|discarded| discarded.is_due)
+    }
+
+    fn add<R: Rows>(&mut self, rows: &mut R, feed: FeedId, runs: &[Run]) -> Result<bool, R::Error> {
+        let discarded = self.feeds.entry(feed).or_default();
+        if !discarded.add(runs) {
+            return Ok(false);
+        }
+        discarded.is_due = true;
+        let value = layout::discarded_value(discarded);
+        rows.put(layout::discarded(&feed), value)?;
+        // Restart the scan: its first pass indexed payloads that are now discarded.
+        self.scan = None;
+        Ok(true)
+    }
+
+    fn set_dropped<R: Rows>(&mut self, rows: &mut R) -> Result<(), R::Error> {
+        for (feed, discarded) in self.feeds.iter_mut().filter(|(_, discarded)| discarded.is_due) {
+            discarded.is_due = false;
+            rows.put(layout::discarded(feed), layout::discarded_value(discarded))?;
+        }
+        Ok(())
+    }
+}
+
 /// A two-pass scan of all entries: the first indexes the retained payloads, the second drops the
 /// discarded ones.
 #[derive(Clone, Debug, Default)]
-pub(super) struct DropScan {
+struct DropScan {
     keys: DeadKeyIndex,
     is_second_pass: bool,
     after: Position,
@@ -85,26 +129,17 @@ pub enum Dropped {
 impl<R: Rows> EntryStore<R> {
     /// Whether the payload of an entry was discarded, on whatever branch of its feed.
     pub fn is_discarded(&self, feed: &FeedId, number: u64) -> bool {
-        self.discarded.get(feed).is_some_and(|discarded| discarded.contains(number))
+        self.discards.contains(feed, number)
     }
 
     /// Whether discarded payloads may still be stored.
     pub fn is_dropping(&self) -> bool {
-        self.discarded.values().any(|discarded| discarded.is_due)
+        self.discards.is_due()
     }
 
     /// Records that payloads of a feed are discarded. Returns whether any of them is new.
     pub fn discard(&mut self, feed: FeedId, runs: &[Run]) -> Result<bool, R::Error> {
-        let discarded = self.discarded.entry(feed).or_default();
-        if !discarded.add(runs) {
-            return Ok(false);
-        }
-        discarded.is_due = true;
-        let value = layout::discarded_value(discarded);
-        self.rows.put(layout::discarded(&feed), value)?;
-        // Restart the scan: its first pass indexed payloads that are now discarded.
-        self.dropping = None;
-        Ok(true)
+        self.discards.add(&mut self.rows, feed, runs)
     }
 
     /// Returns a copy of the entry without its payload, if the payload was discarded.
@@ -122,7 +157,7 @@ impl<R: Rows> EntryStore<R> {
         if !self.is_dropping() {
             return Ok(Dropped::Done { is_seen: false });
         }
-        let mut dropping = self.dropping.take().unwrap_or_default();
+        let mut dropping = self.discards.scan.take().unwrap_or_default();
         while budget > 0 {
             let some = self.order(dropping.after).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
             let is_end = some.len() < CHUNK;
@@ -144,7 +179,7 @@ impl<R: Rows> EntryStore<R> {
             }
             (dropping.is_second_pass, dropping.after) = (true, Position::ZERO);
         }
-        self.dropping = Some(dropping);
+        self.discards.scan = Some(dropping);
         Ok(Dropped::More)
     }
 
@@ -169,7 +204,7 @@ impl<R: Rows> EntryStore<R> {
         let is_gone = |feed: &FeedId, number| self.is_discarded(feed, number);
         let judged = dropping.keys.liveness(self, &entry, at, is_gone)?;
         if !dropping.is_second_pass {
-            if is_linear(self.at(local).feed()) && self.counts(local, tip)? {
+            if is_linear(self.at(local).feed()) && self.has_effect(local, tip)? {
                 dropping.keys.insert(tip.number, judged.dead);
             }
         } else if judged.is_dead() {
@@ -198,13 +233,7 @@ impl<R: Rows> EntryStore<R> {
         }
         self.drop_staged()?;
         self.drop_deleted_documents()?;
-        for (feed, discarded) in &mut self.discarded {
-            if discarded.is_due {
-                discarded.is_due = false;
-                let value = layout::discarded_value(discarded);
-                self.rows.put(layout::discarded(feed), value)?;
-            }
-        }
+        self.discards.set_dropped(&mut self.rows)?;
         Ok(Dropped::Done { is_seen: dropping.dropped_live })
     }
 
@@ -215,7 +244,7 @@ impl<R: Rows> EntryStore<R> {
         for id in keys.into_iter().filter_map(|key| key.try_into().ok()) {
             let document = Collection::from_parts(id, Kind::Document);
             self.rows.delete(&layout::file(&document))?;
-            self.forget_spares(&document)?;
+            self.forget_revoked(&document)?;
         }
         Ok(())
     }
@@ -224,20 +253,19 @@ impl<R: Rows> EntryStore<R> {
     /// only documents that are deleted. No owner knows such an entry, so none discards it.
     fn is_obsolete(&self, entry: &Entry) -> Result<bool, R::Error> {
         let feed = entry.header().feed();
-        let has_entries =
-            |feed: &FeedId| self.known(feed).is_some_and(|known| !known.feed().tips().is_empty());
         let reissued = FeedId { incarnation: feed.incarnation.wrapping_add(1), ..feed };
         let mut is_deleted = documents::of(entry).next().is_some();
         for document in documents::of(entry) {
             is_deleted &= directory::is_deleted(&self.rows, document)?;
         }
-        let is_reissued = !has_entries(&feed) && has_entries(&reissued);
+        let is_reissued =
+            self.catalog.holds_none_of(&feed) && !self.catalog.holds_none_of(&reissued);
         Ok(self.own.contains(&feed.author) && (is_deleted || is_reissued))
     }
 
     /// Drops the discarded payloads of staged entries, and obsolete ones that no later one needs.
     fn drop_staged(&mut self) -> Result<(), R::Error> {
-        let rows = scan_prefix(&self.rows, &[layout::STAGED]);
+        let rows = scan_prefix(&self.rows, &Table::Staged.prefix());
         let ids = rows.map(|row| Ok(layout::read_staged(&row?.0)));
         let ids = ids.collect::<Result<Vec<_>, R::Error>>()?;
         let mut needed = None;
@@ -253,11 +281,6 @@ impl<R: Rows> EntryStore<R> {
             }
         }
         Ok(())
-    }
-
-    /// Whether a retained entry has an effect.
-    pub(in crate::log) fn has_effect(&self, local: u32, tip: Tip) -> Result<bool, R::Error> {
-        self.counts(local, tip)
     }
 
     fn drop_payload(&mut self, local: u32, entry: &Entry) -> Result<(), R::Error> {
@@ -287,13 +310,5 @@ impl<R: Rows> EntryStore<R> {
 /// Whether writing this row records that a feed's discarded payloads are all dropped.
 #[cfg(feature = "net")]
 pub(crate) fn ends_dropping(row: &[u8], value: &[u8]) -> bool {
-    row.starts_with(&layout::all_discarded().0) && !layout::read_discarded(row, value).1.is_due
-}
-
-/// Reads the discards from the rows.
-pub(super) fn read<R: Rows>(rows: &R) -> Result<BTreeMap<FeedId, Discarded>, R::Error> {
-    let (first, end) = layout::all_discarded();
-    rows.scan(&first, Some(&end))
-        .map(|row| row.map(|(row, value)| layout::read_discarded(&row, &value)))
-        .collect()
+    row.starts_with(&Table::Discarded.prefix()) && !layout::read_discarded(row, value).1.is_due
 }

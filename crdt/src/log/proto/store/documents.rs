@@ -22,7 +22,7 @@ use crate::log::proto::{
     entry::{Collection, Entry, Header, Kind},
     feed::{Feed, Shape, Tip},
     id::{FeedId, Position},
-    rows::{Base, Rows},
+    rows::{Base, Rows, Table},
 };
 
 /// Returns the position, local feed number and tip of each entry after a position that changes a
@@ -48,9 +48,9 @@ pub fn next_document<B: Base>(
     rows: &B,
     after: Option<&Collection>,
 ) -> Result<Option<Collection>, B::Error> {
-    let from =
-        after.map_or(vec![layout::CHANGES], |after| layout::changes(after, Position::ZERO).1);
-    let row = rows.scan(&from, Some(&[layout::CHANGES + 1])).next().transpose()?;
+    let table = Table::DocumentChanges;
+    let from = after.map_or(vec![table.byte()], |after| layout::changes(after, Position::ZERO).1);
+    let row = rows.scan(&from, Some(&table.end())).next().transpose()?;
     let id = row.and_then(|(row, _)| row.get(1..)?.first_chunk().copied());
     Ok(id.map(|id| Collection::from_parts(id, Kind::Document)))
 }
@@ -187,7 +187,7 @@ impl<R: Rows> EntryStore<R> {
         let tip = super::tip(&entry.header().id());
         for document in of(entry) {
             self.rows.put(layout::change(document, at), layout::order_value(local, tip))?;
-            self.note_dependents(entry, *document)?;
+            self.spares_mut().note_dependents(entry, *document)?;
             if self.may_rescue_pinned_fork(&entry.header().feed()) {
                 self.make_stale(document)?;
             }

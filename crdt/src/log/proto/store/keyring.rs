@@ -16,21 +16,21 @@ use std::{collections::BTreeSet, mem};
 
 use aether_core::{Hash, PublicKey, SecretKey};
 
-use super::EntryStore;
+use super::{Catalog, EntryStore};
 use crate::log::proto::{
     access::Access,
     change,
     entry::{AccessOp, ContentKey, Entry, Grounds, KeyRecord},
     id::{EntryId, FeedId, Position, SpaceId},
-    rows::{Base, Rows, prefix_end, scan_prefix},
+    rows::{Base, PrivateTable, Rows, prefix_end, scan_prefix},
 };
 
-const KEYS: [u8; 2] = [43, 0];
-const RECORDS: [u8; 2] = [43, 1];
-const GROUNDS: [u8; 2] = [43, 7];
-const WAITING: [u8; 2] = [43, 8];
-const USED: [u8; 2] = [43, 9];
-const LOST_REMOVALS: [u8; 2] = [43, 10];
+const KEYS: [u8; 2] = PrivateTable::Keys.prefix();
+const RECORDS: [u8; 2] = PrivateTable::Records.prefix();
+const GROUNDS: [u8; 2] = PrivateTable::Grounds.prefix();
+const WAITING: [u8; 2] = PrivateTable::WaitingKeys.prefix();
+const USED: [u8; 2] = PrivateTable::UsedKeys.prefix();
+const LOST_REMOVALS: [u8; 2] = PrivateTable::LostRemovals.prefix();
 
 const UNCHECKED: u8 = 0;
 const TRUE: u8 = 1;
@@ -65,35 +65,80 @@ fn read_record(value: &[u8]) -> Option<KeyRecord> {
     KeyRecord::decode(value.split_last()?.1)
 }
 
-pub(super) fn has_keys<B: Base>(rows: &B) -> Result<bool, B::Error> {
-    Ok(scan_prefix(rows, &KEYS).next().transpose()?.is_some())
+/// Returns a key by its id, if this node has it.
+pub(super) fn find_key<B: Base>(rows: &B, id: &Hash) -> Result<Option<ContentKey>, B::Error> {
+    Ok(rows.get(&row(KEYS, id))?.map(|value| read_key(&value)))
+}
+
+/// Returns an encrypted entry with its plaintext, if this node has the key and it is valid.
+pub(super) fn try_open<B: Base>(rows: &B, entry: &Entry) -> Result<Option<Entry>, B::Error> {
+    let Some(id) = entry.key_id().filter(|_| entry.opened().is_none()) else { return Ok(None) };
+    Ok(find_key(rows, &id)?.and_then(|key| change::op::open(entry, &key)))
+}
+
+/// Returns an entry with its plaintext, or else as it is.
+pub(crate) fn opened<B: Base>(rows: &B, entry: Entry) -> Result<Entry, B::Error> {
+    Ok(try_open(rows, &entry)?.unwrap_or(entry))
+}
+
+/// The keyring's state in memory. It stays empty in a space that isn't private.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keyring {
+    /// The key that opens this node's records.
+    identity: Option<SecretKey>,
+    has_unshared_keys: bool,
+    /// The keys whose grounds haven't been checked yet.
+    arrived: Vec<ContentKey>,
+    /// Whether a fork was found since the waiting keys were checked.
+    has_new_evidence: bool,
+}
+
+impl Keyring {
+    pub(super) fn read<B: Base>(rows: &B) -> Result<Self, B::Error> {
+        let has_unshared_keys = scan_prefix(rows, &KEYS).next().transpose()?.is_some();
+        Ok(Self { has_unshared_keys, ..Self::default() })
+    }
+
+    pub(super) const fn is_private(&self) -> bool {
+        self.identity.is_some()
+    }
+
+    /// Notes a fork, which may excuse a removal that a key waits for.
+    pub(super) const fn on_fork(&mut self) {
+        self.has_new_evidence = self.is_private();
+    }
+}
+
+/// The keyring with its rows.
+pub(crate) struct KeyringMut<'a, R> {
+    state: &'a mut Keyring,
+    rows: &'a mut R,
+    catalog: &'a Catalog,
+    own: &'a BTreeSet<PublicKey>,
 }
 
 impl<R: Rows> EntryStore<R> {
-    pub(super) fn key(&self, id: &Hash) -> Result<Option<ContentKey>, R::Error> {
-        Ok(self.rows.get(&row(KEYS, id))?.map(|value| read_key(&value)))
-    }
-
     /// Returns the keys that this node has, by id, after the given one.
     pub fn keys(&self, after: Option<Hash>) -> impl Iterator<Item = Result<ContentKey, R::Error>> {
         let from = after.map_or(KEYS.to_vec(), |id| [&row(KEYS, &id)[..], &[0]].concat());
         self.rows.scan(&from, prefix_end(&KEYS).as_deref()).map(|row| Ok(read_key(&row?.1)))
     }
 
-    /// Returns an encrypted entry with its plaintext, if this node has the key and it is valid.
-    pub(super) fn try_open(&self, entry: &Entry) -> Result<Option<Entry>, R::Error> {
-        let Some(id) = entry.key_id().filter(|_| entry.opened().is_none()) else { return Ok(None) };
-        Ok(self.key(&id)?.and_then(|key| change::op::open(entry, &key)))
+    pub(crate) const fn keyring_mut(&mut self) -> KeyringMut<'_, R> {
+        let Self { keyring, rows, catalog, own, .. } = self;
+        KeyringMut { state: keyring, rows, catalog, own }
     }
+}
 
-    /// Returns an entry with its plaintext, or else as it is.
-    pub(crate) fn opened(&self, entry: Entry) -> Result<Entry, R::Error> {
-        Ok(self.try_open(&entry)?.unwrap_or(entry))
+impl<R: Rows> KeyringMut<'_, R> {
+    /// Makes this the keyring of a private space, on the node with this key.
+    pub(crate) fn decrypt_as(&mut self, identity: SecretKey) {
+        self.state.identity = Some(identity);
     }
 
     /// Indexes the key records of a new entry, and takes the keys that are for this node.
     pub(super) fn put_records(&mut self, entry: &Entry, at: Position) -> Result<(), R::Error> {
-        let Some(me) = self.private.identity.clone() else { return Ok(()) };
+        let Some(me) = self.state.identity.clone() else { return Ok(()) };
         let Some(grounds) = entry.grounds() else { return Ok(()) };
         self.rows.put(row(GROUNDS, &grounds.hash()), grounds.encode())?;
         let verdict = if entry.header().author() == me.public() { TRUE } else { UNCHECKED };
@@ -110,7 +155,7 @@ impl<R: Rows> EntryStore<R> {
     pub(super) fn drop_records(&mut self, entry: &Entry, at: Position) -> Result<(), R::Error> {
         for record in entry.key_records() {
             self.rows.delete(&record_row(&record, at))?;
-            if let Some(key) = self.key(&record.key)? {
+            if let Some(key) = find_key(self.rows, &record.key)? {
                 self.put_unshared(&key)?;
             }
         }
@@ -123,20 +168,22 @@ impl<R: Rows> EntryStore<R> {
         record: &KeyRecord,
         recipient: &SecretKey,
     ) -> Result<(), R::Error> {
-        if self.key(&record.key)?.is_none()
+        if find_key(self.rows, &record.key)?.is_none()
             && let Some(key) = record.open(space, recipient)
         {
             self.rows.put(row(WAITING, &record.key), key.as_bytes().to_vec())?;
-            self.private.arrived.push(key);
+            self.state.arrived.push(key);
         }
         Ok(())
     }
 
     /// Starts to use the new keys whose grounds are met, or with `all`, any such key that waits.
-    pub(crate) fn activate_keys(&mut self, access: &Access, all: bool) -> Result<(), R::Error> {
-        let mut keys = mem::take(&mut self.private.arrived);
-        if mem::take(&mut self.private.has_new_evidence) || all {
-            keys = scan_prefix(&self.rows, &WAITING)
+    /// Returns whether there was one.
+    pub(super) fn activate(&mut self, access: &Access, all: bool) -> Result<bool, R::Error> {
+        let mut has_new = false;
+        let mut keys = mem::take(&mut self.state.arrived);
+        if mem::take(&mut self.state.has_new_evidence) || all {
+            keys = scan_prefix(self.rows, &WAITING)
                 .map(|row| Ok(read_key(&row?.1)))
                 .collect::<Result<_, R::Error>>()?;
         }
@@ -145,18 +192,19 @@ impl<R: Rows> EntryStore<R> {
             if access.meets(&grounds, |_| false) {
                 self.rows.delete(&row(WAITING, &key.id()))?;
             } else if !access.meets(&grounds, |removal| self.may_be_evicted(removal))
-                || self.key(&key.id())?.is_some()
+                || find_key(self.rows, &key.id())?.is_some()
             {
                 continue;
             }
             self.put_unshared(&key)?;
-            self.retry_locked();
+            has_new = true;
         }
-        Ok(())
+        Ok(has_new)
     }
 
     fn may_be_evicted(&self, entry: &EntryId) -> bool {
-        self.evidence(&entry.feed).is_some_and(|evidence| evidence.excuses(entry.number))
+        let evidence = self.catalog.known(&entry.feed).and_then(|known| known.feed().evidence());
+        evidence.is_some_and(|evidence| evidence.excuses(entry.number))
     }
 
     /// Whether this node passes a key on. It must have had each removal of the key's grounds. If a
@@ -191,7 +239,7 @@ impl<R: Rows> EntryStore<R> {
     /// Notes the member that a dropped entry had removed.
     pub(super) fn note_lost_removal(&mut self, entry: &Entry) -> Result<(), R::Error> {
         match entry.header().access() {
-            Some(AccessOp::Remove { member, .. }) if self.private.identity.is_some() => {
+            Some(AccessOp::Remove { member, .. }) if self.state.is_private() => {
                 self.rows.put(lost_removal(&entry.header().feed(), member), Vec::new())
             }
             _ => Ok(()),
@@ -213,12 +261,12 @@ impl<R: Rows> EntryStore<R> {
         if self.is_used(key)? {
             return Ok(());
         }
-        self.private.has_unshared_keys = true;
+        self.state.has_unshared_keys = true;
         self.rows.put(row(USED, &key.id()), Vec::new())
     }
 
     fn put_unshared(&mut self, key: &ContentKey) -> Result<(), R::Error> {
-        self.private.has_unshared_keys = true;
+        self.state.has_unshared_keys = true;
         self.rows.put(row(KEYS, &key.id()), key.as_bytes().to_vec())
     }
 
@@ -228,7 +276,7 @@ impl<R: Rows> EntryStore<R> {
         space: &SpaceId,
         recipient: &SecretKey,
     ) -> Result<(), R::Error> {
-        let rows = scan_prefix(&self.rows, &[&RECORDS[..], recipient.public().as_bytes()].concat());
+        let rows = scan_prefix(self.rows, &[&RECORDS[..], recipient.public().as_bytes()].concat());
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
         let mut records = rows.iter().filter_map(|(_, value)| read_record(value));
         records.try_for_each(|record| self.take_key(space, &record, recipient))
@@ -244,7 +292,7 @@ impl<R: Rows> EntryStore<R> {
         let prefix = records_of(&recipient, &key.id());
         let mut expected = None;
         loop {
-            let first = scan_prefix(&self.rows, &prefix).next().transpose()?;
+            let first = scan_prefix(self.rows, &prefix).next().transpose()?;
             if first.as_ref().is_some_and(|(_, value)| value.ends_with(&[TRUE])) {
                 return Ok(None);
             }
@@ -273,6 +321,6 @@ impl<R: Rows> EntryStore<R> {
 
     /// Whether a key has arrived, or lost a record, since the last call.
     pub(crate) fn take_unshared(&mut self) -> bool {
-        mem::take(&mut self.private.has_unshared_keys)
+        mem::take(&mut self.state.has_unshared_keys)
     }
 }

@@ -36,26 +36,8 @@ use crate::log::proto::{
     entry::{Authority, Collection, Kind, Run},
     feed::{Branch, Branches, Chains, Evidence, Feed, Shape, Tip},
     id::{EntryId, FeedId, Position, Tag},
+    rows::Table,
 };
-
-pub(super) const HEADERS: u8 = 3;
-pub(super) const PAYLOADS: u8 = 4;
-const ORDER: u8 = 5;
-const FEEDS: u8 = 6;
-pub(super) const WITNESSES: u8 = 7;
-const NEXT: u8 = 8;
-const STALE: u8 = 9;
-pub(super) const CHANGES: u8 = 10;
-const FILES: u8 = 11;
-const OPERATIONS: u8 = 12;
-const UNCOUNTED: u8 = 13;
-pub(super) const CREDENTIALS: u8 = 14;
-pub(super) const STAGED: u8 = 15;
-const DISCARDED: u8 = 17;
-const SPARES: u8 = 25;
-pub(super) const SPARE_CHANGES: u8 = 26;
-pub(super) const UNCHECKED: u8 = 27;
-pub(super) const SHELVED: u8 = 28;
 
 /// Length of a replica-local entry reference: local feed, number, hash.
 const ENTRY_REF_LEN: usize = 4 + 8 + Hash::LEN;
@@ -74,13 +56,13 @@ fn read_entry_ref(reader: &mut Reader<'_>) -> Result<(u32, Tip), WireError> {
 
 /// The key of an entry's header.
 pub(super) fn header(local: u32, tip: Tip) -> Vec<u8> {
-    entry_key(HEADERS, local, tip)
+    entry_key(Table::Headers.byte(), local, tip)
 }
 
 /// The start key of a feed's headers with this number or higher.
 pub(super) fn headers_from(local: u32, number: u64) -> Vec<u8> {
     let mut writer = Writer::with_capacity(13);
-    writer.u8(HEADERS).u32(local).u64(number);
+    writer.u8(Table::Headers.byte()).u32(local).u64(number);
     writer.finish()
 }
 
@@ -94,7 +76,7 @@ pub(super) fn headers_end(local: u32, above: u64) -> Vec<u8> {
     match (above.checked_add(1), local.checked_add(1)) {
         (Some(next), _) => headers_from(local, next),
         (None, Some(next)) => headers_from(next, 0),
-        (None, None) => vec![PAYLOADS],
+        (None, None) => vec![Table::Payloads.byte()],
     }
 }
 
@@ -114,20 +96,15 @@ pub(super) fn read_header(value: &[u8]) -> (Position, &[u8]) {
 pub(super) fn page(position: Position, page: usize) -> Vec<u8> {
     let page = u16::try_from(page).expect("an entry has at most 512 pages");
     let mut writer = Writer::with_capacity(1 + 8 + 2);
-    writer.u8(PAYLOADS).u64(position.as_number()).u16(page);
+    writer.u8(Table::Payloads.byte()).u64(position.as_number()).u16(page);
     writer.finish()
 }
 
 /// The key that maps a position to its entry.
 pub(super) fn order(position: Position) -> Vec<u8> {
     let mut writer = Writer::with_capacity(9);
-    writer.u8(ORDER).u64(position.as_number());
+    writer.u8(Table::Order.byte()).u64(position.as_number());
     writer.finish()
-}
-
-/// The end key of the [`order`] rows.
-pub(super) const fn order_end() -> [u8; 1] {
-    [ORDER + 1]
 }
 
 /// Encodes the value of an order row.
@@ -148,37 +125,22 @@ pub(super) fn read_order(row: &[u8], value: &[u8]) -> (Position, u32, Tip) {
 /// The key of a feed's record.
 pub(super) fn feed(local: u32) -> Vec<u8> {
     let mut writer = Writer::with_capacity(5);
-    writer.u8(FEEDS).u32(local);
+    writer.u8(Table::Feeds.byte()).u32(local);
     writer.finish()
-}
-
-/// The key range of the feed records.
-pub(super) const fn feeds() -> ([u8; 1], [u8; 1]) {
-    ([FEEDS], [FEEDS + 1])
 }
 
 /// The key of an evidence header.
 pub(super) fn witness(local: u32, hash: &Hash) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + 4 + Hash::LEN);
-    writer.u8(WITNESSES).u32(local).array(hash.as_bytes());
+    writer.u8(Table::Witnesses.byte()).u32(local).array(hash.as_bytes());
     writer.finish()
-}
-
-/// The key of the last position assigned.
-pub(super) const fn last_position() -> [u8; 1] {
-    [NEXT]
 }
 
 /// The key that marks a collection for rebuilding.
 pub(super) fn stale(collection: &Collection) -> Vec<u8> {
     let mut writer = Writer::with_capacity(18);
-    writer.u8(STALE).array(collection.id()).u8(collection.kind().to_byte());
+    writer.u8(Table::Stale.byte()).array(collection.id()).u8(collection.kind().to_byte());
     writer.finish()
-}
-
-/// The key range of the [`stale`] rows.
-pub(super) const fn all_stale() -> ([u8; 1], [u8; 1]) {
-    ([STALE], [STALE + 1])
 }
 
 /// Decodes the collection of a [`stale`] or [`unchecked`] row.
@@ -196,7 +158,7 @@ pub(super) fn read_stale(row: &[u8]) -> Collection {
 /// The key that records that the entry at a position changes a document.
 pub(super) fn change(document: &Collection, at: Position) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + 16 + 8);
-    writer.u8(CHANGES).array(document.id()).u64(at.as_number());
+    writer.u8(Table::DocumentChanges.byte()).array(document.id()).u64(at.as_number());
     writer.finish()
 }
 
@@ -220,32 +182,27 @@ pub(super) fn read_change(row: &[u8], value: &[u8]) -> (Position, u32, Tip) {
 
 /// The key of a document's snapshot file.
 pub(super) fn file(document: &Collection) -> Vec<u8> {
-    [&[FILES][..], document.id()].concat()
+    [&Table::DocumentFiles.prefix()[..], document.id()].concat()
 }
 
 /// The key that marks an entry as having an access operation.
 pub(super) fn operation(local: u32, tip: Tip) -> Vec<u8> {
-    entry_key(OPERATIONS, local, tip)
-}
-
-/// The key range of the [`operation`] rows.
-pub(super) const fn operations() -> ([u8; 1], [u8; 1]) {
-    ([OPERATIONS], [OPERATIONS + 1])
+    entry_key(Table::AccessOperations.byte(), local, tip)
 }
 
 /// The key prefix of a feed's [`operation`] rows.
 pub(super) fn operations_of(local: u32) -> Vec<u8> {
-    [&[OPERATIONS][..], &local.to_be_bytes()].concat()
+    [&Table::AccessOperations.prefix()[..], &local.to_be_bytes()].concat()
 }
 
 /// The key that marks a retained entry as having no effect.
 pub(super) fn uncounted(local: u32, tip: Tip) -> Vec<u8> {
-    entry_key(UNCOUNTED, local, tip)
+    entry_key(Table::Uncounted.byte(), local, tip)
 }
 
 /// The key prefix of a feed's [`uncounted`] rows.
 pub(super) fn uncounted_of(local: u32) -> Vec<u8> {
-    [&[UNCOUNTED][..], &local.to_be_bytes()].concat()
+    [&Table::Uncounted.prefix()[..], &local.to_be_bytes()].concat()
 }
 
 /// Decodes the entry of an [`operation`] or [`uncounted`] row.
@@ -254,15 +211,10 @@ pub(super) fn read_entry(row: &[u8]) -> (u32, Tip) {
     read_entry_ref(&mut reader).expect("rows written by this store are well-formed")
 }
 
-/// The key prefix of the [`credential`] rows.
-pub(super) const fn credentials() -> [u8; 1] {
-    [CREDENTIALS]
-}
-
 /// The key of a feed's credential: its first header, kept if the feed has no retained entries.
 pub(super) fn credential(feed: &FeedId) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + FeedId::LEN);
-    writer.u8(CREDENTIALS);
+    writer.u8(Table::Credentials.byte());
     feed.write(&mut writer);
     writer.finish()
 }
@@ -270,7 +222,7 @@ pub(super) fn credential(feed: &FeedId) -> Vec<u8> {
 /// The key of a staged entry.
 pub(super) fn staged(id: &EntryId) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + EntryId::LEN);
-    writer.u8(STAGED);
+    writer.u8(Table::Staged.byte());
     id.write(&mut writer);
     writer.finish()
 }
@@ -284,7 +236,7 @@ pub(super) fn read_staged(row: &[u8]) -> EntryId {
 /// The key prefix of a feed's [`staged`] rows.
 pub(super) fn staged_of(feed: &FeedId) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + FeedId::LEN);
-    writer.u8(STAGED);
+    writer.u8(Table::Staged.byte());
     feed.write(&mut writer);
     writer.finish()
 }
@@ -292,14 +244,9 @@ pub(super) fn staged_of(feed: &FeedId) -> Vec<u8> {
 /// The key of the list of a feed's discarded entries.
 pub(super) fn discarded(feed: &FeedId) -> Vec<u8> {
     let mut writer = Writer::with_capacity(1 + FeedId::LEN);
-    writer.u8(DISCARDED);
+    writer.u8(Table::Discarded.byte());
     feed.write(&mut writer);
     writer.finish()
-}
-
-/// The key range of the [`discarded`] rows.
-pub(super) const fn all_discarded() -> ([u8; 1], [u8; 1]) {
-    ([DISCARDED], [DISCARDED + 1])
 }
 
 /// Encodes a feed's discarded entries. The first byte is 1 if payloads may still be stored, and 0
@@ -331,22 +278,22 @@ fn try_read_discarded(row: &[u8], value: &[u8]) -> Result<(FeedId, Discarded), W
 
 /// The key of a shelved entry.
 pub(super) fn shelved(id: &EntryId) -> Vec<u8> {
-    [&[SHELVED], &staged(id)[1..]].concat()
+    [&Table::Shelved.prefix(), &staged(id)[1..]].concat()
 }
 
 /// The key prefix of a feed's [`shelved`] rows.
 pub(super) fn shelved_of(feed: &FeedId) -> Vec<u8> {
-    [&[SHELVED], &staged_of(feed)[1..]].concat()
+    [&Table::Shelved.prefix(), &staged_of(feed)[1..]].concat()
 }
 
 /// The key of a spare entry.
 pub(super) fn spare(entry: &Hash) -> Vec<u8> {
-    [&[SPARES][..], entry.as_bytes()].concat()
+    [&Table::Spares.prefix()[..], entry.as_bytes()].concat()
 }
 
 /// The key prefix of a document's [`spare_change`] rows.
 pub(super) fn spare_changes(document: &Collection) -> Vec<u8> {
-    [&[SPARE_CHANGES][..], document.id()].concat()
+    [&Table::SpareChanges.prefix()[..], document.id()].concat()
 }
 
 /// The key that leads from a change to the spare entry that contains it.
@@ -356,7 +303,7 @@ pub(super) fn spare_change(document: &Collection, change: &ChangeHash) -> Vec<u8
 
 /// The key that marks a document for a search of the spares that it needs.
 pub(super) fn unchecked(document: &Collection) -> Vec<u8> {
-    [&[UNCHECKED][..], document.id(), &[document.kind().to_byte()]].concat()
+    [&Table::UncheckedDocuments.prefix()[..], document.id(), &[document.kind().to_byte()]].concat()
 }
 
 const OPEN: u8 = 0;

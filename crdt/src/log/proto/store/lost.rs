@@ -15,7 +15,7 @@ use std::{
 
 use aether_core::Domain;
 
-use super::{EntryStore, Source, changes, documents, visit_entries};
+use super::{Catalog, Source, changes, documents, entry, visit_entries, walk};
 use crate::log::proto::{
     change::{
         ActorId, ChangeHash, derived, detached, op,
@@ -25,7 +25,8 @@ use crate::log::proto::{
     entry::Collection,
     feed::{Branch, Shape},
     id::{FeedId, Position, SpaceId},
-    rows::Rows,
+    map::Feeds as _,
+    rows::Base,
 };
 
 const RESCUE: Domain = Domain::new("aether 2026-12 rescue feed v1");
@@ -37,23 +38,6 @@ const MAX_RIVALS: usize = 8;
 pub(crate) struct LosingBranch {
     feed: FeedId,
     branch: Branch,
-}
-
-impl LosingBranch {
-    /// Returns the rescue feed for the lost changes of `source`: the forked feed, with the lowest
-    /// three bytes of its incarnation replaced by a hash of the branch's head and of `source`.
-    fn rescue_feed(&self, source: &FeedId) -> FeedId {
-        let mut hasher = RESCUE.hasher();
-        hasher.update(self.branch.head.as_bytes()).update(source.digest().as_bytes());
-        let mut incarnation = self.feed.incarnation.to_be_bytes();
-        incarnation[5..].copy_from_slice(&hasher.finish().as_bytes()[..3]);
-        FeedId { incarnation: u64::from_be_bytes(incarnation), ..self.feed }
-    }
-
-    /// Whether another feed of the same author can be one of the rescue feeds.
-    pub(crate) fn may_rescue_in(&self, feed: &FeedId) -> bool {
-        may_rescue(&self.feed).contains(feed)
-    }
 }
 
 /// Returns the range that has a feed and all of its rescue feeds.
@@ -88,66 +72,46 @@ struct Rewritten {
     op: Vec<u8>,
 }
 
-impl<R: Rows> EntryStore<R> {
+impl LosingBranch {
     /// Returns the losing branch of a feed that is forked and open.
-    pub(crate) fn losing_branch(&self, feed: FeedId) -> Option<LosingBranch> {
-        let Shape::Open(branches) = self.known(&feed)?.feed().shape() else { return None };
-        branches.fork().map(|[_, branch]| LosingBranch { feed, branch: *branch })
+    pub(crate) fn of(catalog: &Catalog, feed: FeedId) -> Option<Self> {
+        let Shape::Open(branches) = catalog.known(&feed)?.feed().shape() else { return None };
+        branches.fork().map(|[_, branch]| Self { feed, branch: *branch })
     }
 
-    /// Returns the documents that a branch changes. Reads all its entries.
-    pub(crate) fn documents_on(
+    /// Returns the documents that the branch changes. Reads all its entries.
+    pub(crate) fn documents<B: Base>(
         &self,
-        losing: &LosingBranch,
-    ) -> Result<BTreeSet<Collection>, R::Error> {
+        rows: &B,
+        catalog: &Catalog,
+    ) -> Result<BTreeSet<Collection>, B::Error> {
         let mut found = BTreeSet::new();
-        let Some(local) = self.local(&losing.feed) else { return Ok(found) };
-        let mut next = Some(losing.branch.tip);
-        while let Some(tip) = next
-            && let Some(entry) = self.entry(local, tip)?
-        {
-            found.extend(documents::of(&entry).copied());
-            let parent = entry.header().parent().filter(|_| tip.hash != losing.branch.head);
-            next = parent.as_ref().map(super::tip);
+        let Some(local) = catalog.local(&self.feed) else { return Ok(found) };
+        let mut next = Some(self.branch.tip);
+        while let Some(tip) = next {
+            found.extend(entry(rows, local, tip)?.iter().flat_map(documents::of));
+            next = walk::parent(rows, local, tip)?.filter(|_| tip.hash != self.branch.head);
         }
         Ok(found)
     }
 
-    /// Whether a change that was stored after a position is one of `lost`, or depends on one.
-    pub(crate) fn has_built_on(
+    /// Finds what a document has lost to this fork. Reads its whole log.
+    pub(crate) fn lost<B: Base>(
         &self,
-        document: Collection,
-        lost: &BTreeSet<ChangeHash>,
-        after: Position,
-    ) -> Result<bool, R::Error> {
-        for found in changes(&self.rows, &document, after) {
-            let (_, local, tip) = found?;
-            let Some(entry) = self.entry(local, tip)? else { continue };
-            let mut named = changes_in(&entry, document)
-                .flat_map(|(change, _)| change.deps.into_iter().chain([change.hash]));
-            if named.any(|hash| lost.contains(&hash)) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Finds what a document has lost to a fork. Reads its whole log.
-    pub(crate) fn lost(
-        &self,
+        rows: &B,
+        catalog: &Catalog,
         space: &SpaceId,
         document: Collection,
-        losing: &LosingBranch,
-    ) -> Result<Lost, R::Error> {
-        let mut log = self.logged(document)?;
+    ) -> Result<Lost, B::Error> {
+        let mut log = logged(rows, document)?;
         let counted = log.iter().filter(|change| change.counts);
         let mut taken: BTreeSet<Turn> = counted.map(|change| change.outline.turn()).collect();
         let mut changes = retain_complete(&mut log);
-        let mut ours = rewrite(space, document, &log, losing);
+        let mut ours = rewrite(space, document, &log, self);
         changes.extend(ours.keys().map(|index| log[*index].outline.hash));
-        let rivals = log.iter().filter(|change| !change.counts && change.feed != losing.feed);
+        let rivals = log.iter().filter(|change| !change.counts && change.feed != self.feed);
         let rivals: BTreeSet<FeedId> = rivals.map(|change| change.feed).collect();
-        let rivals = rivals.into_iter().filter_map(|feed| self.losing_branch(feed));
+        let rivals = rivals.into_iter().filter_map(|feed| Self::of(catalog, feed));
         for rival in rivals.take(MAX_RIVALS) {
             let theirs = rewrite(space, document, &log, &rival);
             let shared = theirs
@@ -156,7 +120,7 @@ impl<R: Rows> EntryStore<R> {
             let shared: BTreeSet<usize> = shared.copied().collect();
             let [we_wait, they_wait] = [&ours, &theirs]
                 .map(|all| !shared.iter().any(|index| taken.contains(&all[index].turn)));
-            if (they_wait, rival.feed) < (we_wait, losing.feed) {
+            if (they_wait, rival.feed) < (we_wait, self.feed) {
                 ours.retain(|index, _| !shared.contains(index));
             }
         }
@@ -164,25 +128,58 @@ impl<R: Rows> EntryStore<R> {
         Ok(Lost { changes, ops: missing.map(|new| (new.feed, new.op)).collect() })
     }
 
-    /// Returns a document's changes by their first operation, so each follows its dependencies.
-    fn logged(&self, document: Collection) -> Result<Vec<Logged>, R::Error> {
-        let mut log = BTreeMap::new();
-        visit_entries(&self.rows, document, |_, entry, source| {
-            for (form, chunk) in chunks_in(entry, document) {
-                let Some(outline) = Outline::of(chunk) else { continue };
-                let logged =
-                    log.entry((outline.start_op, outline.hash)).or_insert_with(|| Logged {
-                        outline,
-                        chunk: chunk.to_vec(),
-                        feed: entry.header().feed(),
-                        form,
-                        counts: false,
-                    });
-                logged.counts |= source != Source::LosingBranch;
-            }
-        })?;
-        Ok(log.into_values().collect())
+    /// Returns the rescue feed for the lost changes of `source`: the forked feed, with the lowest
+    /// three bytes of its incarnation replaced by a hash of the branch's head and of `source`.
+    fn rescue_feed(&self, source: &FeedId) -> FeedId {
+        let mut hasher = RESCUE.hasher();
+        hasher.update(self.branch.head.as_bytes()).update(source.digest().as_bytes());
+        let mut incarnation = self.feed.incarnation.to_be_bytes();
+        incarnation[5..].copy_from_slice(&hasher.finish().as_bytes()[..3]);
+        FeedId { incarnation: u64::from_be_bytes(incarnation), ..self.feed }
     }
+
+    /// Whether another feed of the same author can be one of the rescue feeds.
+    pub(crate) fn may_rescue_in(&self, feed: &FeedId) -> bool {
+        may_rescue(&self.feed).contains(feed)
+    }
+}
+
+/// Whether a change that was stored after a position is one of `lost`, or depends on one.
+pub(crate) fn has_built_on<B: Base>(
+    rows: &B,
+    document: Collection,
+    lost: &BTreeSet<ChangeHash>,
+    after: Position,
+) -> Result<bool, B::Error> {
+    for found in changes(rows, &document, after) {
+        let (_, local, tip) = found?;
+        let Some(entry) = entry(rows, local, tip)? else { continue };
+        let mut named = changes_in(&entry, document)
+            .flat_map(|(change, _)| change.deps.into_iter().chain([change.hash]));
+        if named.any(|hash| lost.contains(&hash)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns a document's changes by their first operation, so each follows its dependencies.
+fn logged<B: Base>(rows: &B, document: Collection) -> Result<Vec<Logged>, B::Error> {
+    let mut log = BTreeMap::new();
+    visit_entries(rows, document, |_, entry, source| {
+        for (form, chunk) in chunks_in(entry, document) {
+            let Some(outline) = Outline::of(chunk) else { continue };
+            let logged = log.entry((outline.start_op, outline.hash)).or_insert_with(|| Logged {
+                outline,
+                chunk: chunk.to_vec(),
+                feed: entry.header().feed(),
+                form,
+                counts: false,
+            });
+            logged.counts |= source != Source::LosingBranch;
+        }
+    })?;
+    Ok(log.into_values().collect())
 }
 
 /// Leaves out the changes whose past hasn't all arrived, since their new form depends on it.

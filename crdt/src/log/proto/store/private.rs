@@ -15,21 +15,22 @@
 
 use std::collections::BTreeMap;
 
-use aether_core::{Hash, SecretKey};
+use aether_core::Hash;
 
 use super::{EntryStore, documents, has_tag_collision, keyring, pages};
 use crate::log::proto::{
+    access::Access,
     entry::{Collection, ContentKey, Entry, Opened, Payload},
     id::Position,
     map::{self, PLAINTEXT_OFFSET},
-    rows::{Base, Rows, scan_prefix},
+    rows::{Base, PrivateTable, Rows, scan_prefix},
 };
 
-const LOCKED: [u8; 2] = [43, 2];
-const LOCKED_COUNTS: [u8; 2] = [43, 3];
-const CHANGED: [u8; 2] = [43, 4];
-const OPENED_LATE: [u8; 2] = [43, 5];
-const SIZE: [u8; 2] = [43, 6];
+const LOCKED: [u8; 2] = PrivateTable::Locked.prefix();
+const LOCKED_COUNTS: [u8; 2] = PrivateTable::LockedCounts.prefix();
+const CHANGED: [u8; 2] = PrivateTable::LastChanges.prefix();
+const OPENED_LATE: [u8; 2] = PrivateTable::OpenedLate.prefix();
+const SIZE: [u8; 2] = PrivateTable::Size.prefix();
 
 /// How many entries, and about how many bytes, one call of `unlock_some` visits.
 const MAX_VISITS: usize = 256;
@@ -37,36 +38,80 @@ const MAX_VISITED_BYTES: usize = 1 << 20;
 
 const WELL_FORMED: &str = "rows written by this store are well-formed";
 
-/// The in-memory state. It stays empty in other spaces.
+/// The entries whose keys this node lacks, or hasn't applied yet.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Private {
-    /// The key that opens this node's records.
-    pub(super) identity: Option<SecretKey>,
-    pub(super) has_unshared_keys: bool,
-    /// The keys whose grounds haven't been checked yet.
-    pub(super) arrived: Vec<ContentKey>,
-    /// Whether a fork was found since the waiting keys were checked.
-    pub(super) has_new_evidence: bool,
+pub(crate) struct Locked {
     /// The number of locked entries, by local feed.
-    locked: BTreeMap<u32, u64>,
+    counts: BTreeMap<u32, u64>,
     /// The position from which locked entries have yet to be tried with the latest keys.
     retry_from: Option<Position>,
-    size: u64,
 }
 
-impl Private {
+impl Locked {
     pub(super) fn read<B: Base>(rows: &B) -> Result<Self, B::Error> {
-        let mut locked = BTreeMap::new();
+        let mut locked = Self::default();
         for row in scan_prefix(rows, &LOCKED_COUNTS) {
             let (row, count) = row?;
-            locked
-                .insert(u32::from_be_bytes(*row.last_chunk().expect(WELL_FORMED)), number(&count));
+            let local = u32::from_be_bytes(*row.last_chunk().expect(WELL_FORMED));
+            locked.counts.insert(local, number(&count));
         }
-        let has_unshared_keys = keyring::has_keys(rows)?;
-        let retry_from = (has_unshared_keys && !locked.is_empty()).then_some(Position::ZERO);
-        let size = read_number(rows, &SIZE)?;
-        Ok(Self { has_unshared_keys, locked, retry_from, size, ..Self::default() })
+        if scan_prefix(rows, &PrivateTable::Keys.prefix()).next().transpose()?.is_some() {
+            locked.retry();
+        }
+        Ok(locked)
     }
+
+    /// Returns the local numbers of the feeds with locked entries.
+    pub(crate) fn feeds(&self) -> impl Iterator<Item = u32> {
+        self.counts.keys().copied()
+    }
+
+    pub(in crate::log) fn has_any_in(&self, local: u32) -> bool {
+        self.counts.contains_key(&local)
+    }
+
+    fn retry(&mut self) {
+        self.retry_from = (!self.counts.is_empty()).then_some(Position::ZERO);
+    }
+
+    fn insert<R: Rows>(
+        &mut self,
+        rows: &mut R,
+        local: u32,
+        at: Position,
+        key: &Hash,
+    ) -> Result<(), R::Error> {
+        rows.put(locked_row(at), key.as_bytes().to_vec())?;
+        self.count(rows, local, 1)
+    }
+
+    fn remove<R: Rows>(&mut self, rows: &mut R, local: u32, at: Position) -> Result<(), R::Error> {
+        if rows.get(&locked_row(at))?.is_none() {
+            return Ok(());
+        }
+        rows.delete(&locked_row(at))?;
+        self.count(rows, local, -1)
+    }
+
+    fn count<R: Rows>(&mut self, rows: &mut R, local: u32, change: i64) -> Result<(), R::Error> {
+        let row = [&LOCKED_COUNTS[..], &local.to_be_bytes()].concat();
+        match self.counts.remove(&local).unwrap_or(0).saturating_add_signed(change) {
+            0 => rows.delete(&row),
+            count => {
+                self.counts.insert(local, count);
+                put_number(rows, row, count)
+            }
+        }
+    }
+}
+
+/// Reads the size of a private space's retained entries.
+pub(super) fn read_size<B: Base>(rows: &B) -> Result<u64, B::Error> {
+    read_number(rows, &SIZE)
+}
+
+fn put_number<R: Rows>(rows: &mut R, row: Vec<u8>, number: u64) -> Result<(), R::Error> {
+    rows.put(row, number.to_be_bytes().to_vec())
 }
 
 fn number(bytes: &[u8]) -> u64 {
@@ -112,59 +157,45 @@ pub(super) fn with_plaintext<B: Base>(
 }
 
 impl<R: Rows> EntryStore<R> {
-    /// Makes this the store of a private space, on the node with this key.
-    pub(crate) fn decrypt_as(&mut self, identity: SecretKey) {
-        self.private.identity = Some(identity);
-    }
-
     /// Returns the number of retained entries whose keys this node lacks, or hasn't applied yet.
     pub fn locked(&self) -> u64 {
-        self.private.locked.values().sum()
+        self.locked.counts.values().sum()
     }
 
-    /// Returns the local numbers of the feeds with locked entries.
-    pub(crate) fn locked_feeds(&self) -> impl Iterator<Item = u32> {
-        self.private.locked.keys().copied()
-    }
-
-    pub(in crate::log) fn has_locked_in(&self, local: u32) -> bool {
-        self.private.locked.contains_key(&local)
+    pub(crate) const fn locked_entries(&self) -> &Locked {
+        &self.locked
     }
 
     /// Returns the bytes of a private space's retained entries.
     pub(crate) const fn size(&self) -> u64 {
-        self.private.size
+        self.size
     }
 
     pub(super) fn resize(&mut self, added: usize, removed: usize) -> Result<(), R::Error> {
-        if self.private.identity.is_none() {
+        if !self.keyring.is_private() {
             return Ok(());
         }
-        self.private.size = (self.private.size + added as u64).saturating_sub(removed as u64);
-        self.put_number(SIZE.to_vec(), self.private.size)
-    }
-
-    fn put_number(&mut self, row: Vec<u8>, number: u64) -> Result<(), R::Error> {
-        self.rows.put(row, number.to_be_bytes().to_vec())
+        self.size = (self.size + added as u64).saturating_sub(removed as u64);
+        put_number(&mut self.rows, SIZE.to_vec(), self.size)
     }
 
     /// Stores what follows from the payload of the entry that was stored last.
     pub(super) fn put_private(&mut self, local: u32, entry: &Entry) -> Result<(), R::Error> {
-        if self.private.identity.is_none() {
+        if !self.keyring.is_private() {
             return Ok(());
         }
         if let Some(opened) = entry.opened() {
             self.put_plaintext(opened, self.last)?;
             for group in opened.payload.groups() {
-                self.put_number(changed_row(group.collection()), self.last.as_number())?;
+                put_number(&mut self.rows, changed_row(group.collection()), self.last.as_number())?;
             }
         } else if let Some(id) = entry.key_id()
-            && self.key(&id)?.is_none()
+            && keyring::find_key(&self.rows, &id)?.is_none()
         {
-            self.rows.put(locked_row(self.last), id.as_bytes().to_vec())?;
-            self.count_locked(local, 1)?;
+            self.locked.insert(&mut self.rows, local, self.last, &id)?;
         }
-        self.put_records(entry, self.last)
+        let at = self.last;
+        self.keyring_mut().put_records(entry, at)
     }
 
     /// Deletes what follows from a payload.
@@ -176,58 +207,45 @@ impl<R: Rows> EntryStore<R> {
     ) -> Result<(), R::Error> {
         if let Some(len) = entry.plaintext_len() {
             pages::delete(&mut self.rows, at, PLAINTEXT_OFFSET, len + ContentKey::LEN)?;
-            self.unmark_locked(local, at)?;
+            self.locked.remove(&mut self.rows, local, at)?;
         }
         self.resize(0, entry.payload().as_bytes().len())?;
-        self.drop_records(entry, at)
+        self.keyring_mut().drop_records(entry, at)
     }
 
     fn put_plaintext(&mut self, opened: &Opened, at: Position) -> Result<(), R::Error> {
-        self.note_used(&opened.key)?;
+        self.keyring_mut().note_used(&opened.key)?;
         let bytes = [opened.payload.as_bytes(), opened.key.as_bytes()].concat();
         pages::put(&mut self.rows, at, PLAINTEXT_OFFSET, &bytes)
     }
 
-    fn unmark_locked(&mut self, local: u32, at: Position) -> Result<(), R::Error> {
-        if self.rows.get(&locked_row(at))?.is_none() {
-            return Ok(());
+    /// Starts to use the new keys whose grounds are met, or with `all`, any such key that waits.
+    pub(crate) fn activate_keys(&mut self, access: &Access, all: bool) -> Result<(), R::Error> {
+        if self.keyring_mut().activate(access, all)? {
+            self.locked.retry();
         }
-        self.rows.delete(&locked_row(at))?;
-        self.count_locked(local, -1)
-    }
-
-    fn count_locked(&mut self, local: u32, change: i64) -> Result<(), R::Error> {
-        let row = [&LOCKED_COUNTS[..], &local.to_be_bytes()].concat();
-        match self.private.locked.remove(&local).unwrap_or(0).saturating_add_signed(change) {
-            0 => self.rows.delete(&row),
-            count => {
-                self.private.locked.insert(local, count);
-                self.put_number(row, count)
-            }
-        }
-    }
-
-    pub(super) fn retry_locked(&mut self) {
-        self.private.retry_from = (!self.private.locked.is_empty()).then_some(Position::ZERO);
+        Ok(())
     }
 
     /// Whether locked entries have yet to be tried with a new key.
     pub const fn is_unlocking(&self) -> bool {
-        self.private.retry_from.is_some()
+        self.locked.retry_from.is_some()
     }
 
     /// Tries the next locked entries, in the order of their positions. Returns whether any opened.
     pub(crate) fn unlock_some(&mut self) -> Result<bool, R::Error> {
-        let Some(from) = self.private.retry_from.take() else { return Ok(false) };
+        let Some(from) = self.locked.retry_from.take() else { return Ok(false) };
         let rows = self.rows.scan(&locked_row(from), Some(&LOCKED_COUNTS)).take(MAX_VISITS + 1);
         let mut bytes = 0;
         for (visits, (row, id)) in rows.collect::<Result<Vec<_>, _>>()?.into_iter().enumerate() {
             let at = Position::from_number(number(&row));
             if visits == MAX_VISITS || bytes >= MAX_VISITED_BYTES {
-                self.private.retry_from = Some(at);
+                self.locked.retry_from = Some(at);
                 break;
             }
-            if self.key(&Hash::from_bytes(id.try_into().expect(WELL_FORMED)))?.is_some() {
+            if keyring::find_key(&self.rows, &Hash::from_bytes(id.try_into().expect(WELL_FORMED)))?
+                .is_some()
+            {
                 bytes += self.unlock(at)?;
             }
         }
@@ -238,17 +256,17 @@ impl<R: Rows> EntryStore<R> {
     }
 
     pub(crate) fn note_opened_late(&mut self) -> Result<(), R::Error> {
-        self.put_number(OPENED_LATE.to_vec(), self.last.as_number())
+        put_number(&mut self.rows, OPENED_LATE.to_vec(), self.last.as_number())
     }
 
     /// Opens a locked entry whose key has arrived, and returns its size.
     fn unlock(&mut self, at: Position) -> Result<usize, R::Error> {
         let (_, local, tip) = self.order(at.before()).next().expect(WELL_FORMED)?;
-        let entry = self.opened(self.entry(local, tip)?.expect(WELL_FORMED))?;
-        self.unmark_locked(local, at)?;
+        let entry = keyring::opened(&self.rows, self.entry(local, tip)?.expect(WELL_FORMED))?;
+        self.locked.remove(&mut self.rows, local, at)?;
         if let Some(opened) = entry.opened() {
             self.put_plaintext(opened, at)?;
-            self.note_origin(&entry, at)?;
+            self.restated_mut().note_origin(&entry, at)?;
             self.apply_late(local, &entry, at)?;
         }
         Ok(entry.payload().as_bytes().len())
@@ -256,12 +274,12 @@ impl<R: Rows> EntryStore<R> {
 
     fn apply_late(&mut self, local: u32, entry: &Entry, at: Position) -> Result<(), R::Error> {
         let id = entry.header().id();
-        let counts = self.counts(local, super::tip(&id))?;
+        let counts = self.has_effect(local, super::tip(&id))?;
         let is_twin = has_tag_collision(&id, &self.nodes(local, id.number, id.number)?);
         let batch = map::Batch::of(entry, at);
         for collection in batch.collections() {
             let changed = read_number(&self.rows, &changed_row(&collection))?;
-            self.put_number(changed_row(&collection), changed.max(at.as_number()))?;
+            put_number(&mut self.rows, changed_row(&collection), changed.max(at.as_number()))?;
             if is_twin || changed > at.as_number() {
                 self.make_stale(&collection)?;
             } else if counts {
@@ -269,13 +287,11 @@ impl<R: Rows> EntryStore<R> {
             }
         }
         if !counts {
-            self.keep_spares(entry, &mut Default::default())?;
-            return self.trace(entry);
+            self.spares_mut().keep(entry, &mut Default::default())?;
+            return self.traces_mut().trace(entry);
         }
-        if self.checked >= Some(at) {
-            self.check_after(at.before())?;
-        }
-        self.note_overwrites(entry)?;
+        self.restated_mut().check_again(at)?;
+        self.traces_mut().note_overwrites(entry)?;
         self.put_changes(local, entry, at)?;
         documents::of(entry).try_for_each(|document| self.make_stale(document))
     }

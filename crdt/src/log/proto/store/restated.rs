@@ -6,22 +6,25 @@
 //! | 40 | position (8) | the [`Origin`] of the entry's values |
 //! | 41 | | a position (8) up to which entries are checked, if later ones have to be |
 
-use super::{EntryStore, layout};
+use std::collections::BTreeSet;
+
+use aether_core::PublicKey;
+
+use super::{Catalog, EntryStore, layout};
 use crate::log::proto::{
     compact::Origin,
     entry::{Collection, Draft, Entry, KEPT_FILES, Kind},
-    id::{Dot, EntryId, FeedId, Position},
+    id::{EntryId, FeedId, Position},
     map::{self, Change, Element, Op},
-    rows::Rows,
+    rows::{Rows, Table},
 };
 
-const ORIGINS: u8 = 40;
-const CHECKED: [u8; 1] = [41];
+const CHECKED: [u8; 1] = Table::CheckedPosition.prefix();
 /// The progress of the check is stored once per this many entries. Checking again is harmless.
 const SAVE_INTERVAL: u64 = 256;
 
 pub(super) fn origin_row(at: Position) -> Vec<u8> {
-    [&[ORIGINS][..], &at.as_number().to_be_bytes()].concat()
+    [&Table::Origins.prefix()[..], &at.as_number().to_be_bytes()].concat()
 }
 
 /// Whether any of a key's values was written by another entry first.
@@ -33,9 +36,26 @@ pub(crate) fn has_restated<B: crate::log::proto::rows::Base>(
     alive.positions().try_fold(false, |has, at| Ok(has || rows.get(&origin_row(at))?.is_some()))
 }
 
-/// Reads the position up to which entries are checked.
-pub(super) fn read<R: Rows>(rows: &R) -> Result<Option<Position>, R::Error> {
-    Ok(rows.get(&CHECKED)?.map(|value| layout::read_header(&value).0))
+/// The progress of checking entries against restated values.
+#[derive(Clone, Debug)]
+pub(super) struct Restated {
+    /// The position up to which entries are checked, if later ones have to be.
+    checked: Option<Position>,
+}
+
+impl Restated {
+    pub(super) fn read<R: Rows>(rows: &R) -> Result<Self, R::Error> {
+        Ok(Self { checked: rows.get(&CHECKED)?.map(|value| layout::read_header(&value).0) })
+    }
+}
+
+/// That progress with its rows.
+pub(crate) struct RestatedMut<'a, R> {
+    state: &'a mut Restated,
+    rows: &'a mut R,
+    catalog: &'a Catalog,
+    own: &'a BTreeSet<PublicKey>,
+    last: Position,
 }
 
 /// Whether the feed `own` can restate one of a key's elements, so that all reads stay the same.
@@ -45,52 +65,15 @@ fn can_restate(kind: Kind, element: &Element, all: &[Element], own: &FeedId) -> 
     !replaces_another && if kind == Kind::Counter { element.entry.feed == *own } else { wins }
 }
 
-/// Returns an entry's operations on maps, sets, counters and registers, with their dots.
-fn applied(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
-    let id = entry.header().id();
-    (0..).zip(entry.plain().ops()).filter_map(move |(index, (collection, bytes))| {
-        let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;
-        Some((id.dot(index), collection, op))
-    })
-}
-
 impl<R: Rows> EntryStore<R> {
-    /// Notes the origin of the entry at a position. All entries are then checked anew, even if
-    /// this node is its author: a restored node may have forgotten writing it.
-    pub(super) fn note_origin(&mut self, entry: &Entry, at: Position) -> Result<(), R::Error> {
-        let Some(origin) = Origin::of(entry) else { return Ok(()) };
-        self.rows.put(origin_row(at), origin.encode())?;
-        self.check_after(Position::ZERO)
+    pub(crate) const fn restated_mut(&mut self) -> RestatedMut<'_, R> {
+        let Self { restated, rows, catalog, own, last, .. } = self;
+        RestatedMut { state: restated, rows, catalog, own, last: *last }
     }
 
-    /// Returns the position up to which no entry has to be checked.
-    pub(crate) fn checked(&self) -> Position {
-        self.checked.unwrap_or(self.last)
-    }
-
-    /// Notes that the last entry was signed just now. It has seen all others, so it adds no work to
-    /// the check, which stood at `before`.
-    pub(crate) fn note_signed(&mut self, before: Position) -> Result<(), R::Error> {
-        match self.checked {
-            None => Ok(()),
-            Some(_) => {
-                self.check_after(if before.next() == self.last { self.last } else { before })
-            }
-        }
-    }
-
-    /// Makes the check go on after a position.
-    pub(crate) fn check_after(&mut self, at: Position) -> Result<(), R::Error> {
-        let interval = |at: Position| at.as_number() / SAVE_INTERVAL;
-        if self.checked.replace(at).map(interval) == Some(interval(at)) {
-            return Ok(());
-        }
-        self.rows.put(CHECKED.to_vec(), layout::header_value(at, &[]))
-    }
-
-    fn origin(&self, entry: &EntryId) -> Result<Option<Origin>, R::Error> {
-        let Some(at) = self.position(entry)? else { return Ok(None) };
-        Ok(self.rows.get(&origin_row(at))?.and_then(|bytes| Origin::decode(&bytes)))
+    /// Whether [`check_next`](RestatedMut::check_next) has work. It waits for rebuilds.
+    pub(crate) fn has_entries_to_check(&self) -> bool {
+        self.restated.checked.is_some_and(|checked| checked < self.last) && self.stale.is_empty()
     }
 
     /// Drafts the entries of the feed `own` that restate all live values of an entry, or none.
@@ -101,7 +84,7 @@ impl<R: Rows> EntryStore<R> {
         // A replica may drop a value before its restatement arrives, and would then free the file.
         let attachments = Collection::new(Kind::Map, "aether attachments");
         let mut drafts: Vec<Draft> = Vec::new();
-        for (dot, collection, op) in applied(&entry) {
+        for (dot, collection, op) in super::map_ops(&entry) {
             let all = map::get(collection, op.key(), &self.rows, &self.catalog)?;
             let Some(element) = all.iter().find(|element| element.dot() == dot) else { continue };
             if [attachments, *KEPT_FILES].contains(collection)
@@ -124,27 +107,67 @@ impl<R: Rows> EntryStore<R> {
         }
         Ok(drafts)
     }
+}
 
-    /// Whether [`check_next`](Self::check_next) has work. It waits for rebuilds.
-    pub(crate) fn has_entries_to_check(&self) -> bool {
-        self.checked.is_some_and(|checked| checked < self.last) && self.stale.is_empty()
+impl<R: Rows> RestatedMut<'_, R> {
+    /// Notes the origin of the entry at a position. All entries are then checked anew, even if
+    /// this node is its author: a restored node may have forgotten writing it.
+    pub(super) fn note_origin(&mut self, entry: &Entry, at: Position) -> Result<(), R::Error> {
+        let Some(origin) = Origin::of(entry) else { return Ok(()) };
+        self.rows.put(origin_row(at), origin.encode())?;
+        self.check_after(Position::ZERO)
+    }
+
+    /// Returns the position up to which no entry has to be checked.
+    pub(crate) fn checked(&self) -> Position {
+        self.state.checked.unwrap_or(self.last)
+    }
+
+    /// Notes that the last entry was signed just now. It has seen all others, so it adds no work to
+    /// the check, which stood at `before`.
+    pub(crate) fn note_signed(&mut self, before: Position) -> Result<(), R::Error> {
+        match self.state.checked {
+            None => Ok(()),
+            Some(_) => {
+                self.check_after(if before.next() == self.last { self.last } else { before })
+            }
+        }
+    }
+
+    /// Makes the check include an entry that it may have passed.
+    pub(super) fn check_again(&mut self, at: Position) -> Result<(), R::Error> {
+        if self.state.checked >= Some(at) { self.check_after(at.before()) } else { Ok(()) }
+    }
+
+    /// Makes the check go on after a position.
+    pub(crate) fn check_after(&mut self, at: Position) -> Result<(), R::Error> {
+        let interval = |at: Position| at.as_number() / SAVE_INTERVAL;
+        if self.state.checked.replace(at).map(interval) == Some(interval(at)) {
+            return Ok(());
+        }
+        self.rows.put(CHECKED.to_vec(), layout::header_value(at, &[]))
+    }
+
+    fn origin(&self, entry: &EntryId) -> Result<Option<Origin>, R::Error> {
+        let Some(at) = self.catalog.position(self.rows, entry)? else { return Ok(None) };
+        Ok(self.rows.get(&origin_row(at))?.and_then(|bytes| Origin::decode(&bytes)))
     }
 
     /// Returns the next entry to check for [withdrawals](Self::withdrawals), unless that is left to
     /// other nodes: only an owner checks the entries of other authors.
     pub(crate) fn check_next(&mut self, is_owner: bool) -> Result<Option<Entry>, R::Error> {
-        let next = self.order(self.checked()).next().transpose()?;
+        let next = super::order(self.rows, self.checked()).next().transpose()?;
         self.check_after(next.map_or(self.last, |(at, ..)| at))?;
-        if !is_owner && self.checked == Some(self.last) {
-            self.checked = None;
+        if !is_owner && self.state.checked == Some(self.last) {
+            self.state.checked = None;
             self.rows.delete(&CHECKED)?;
         }
         let Some((_, local, tip)) = next else { return Ok(None) };
-        let is_ours = is_owner || self.own.contains(&self.at(local).id.author);
-        if !is_ours || !self.counts(local, tip)? {
+        let is_ours = is_owner || self.own.contains(&self.catalog.at(local).id.author);
+        if !is_ours || !self.catalog.counts(self.rows, local, tip)? {
             return Ok(None);
         }
-        Ok(self.entry(local, tip)?.filter(|entry| Origin::of(entry).is_none()))
+        Ok(super::entry(self.rows, local, tip)?.filter(|entry| Origin::of(entry).is_none()))
     }
 
     /// Returns the operations that remove the restated values which yield to an entry.
@@ -154,7 +177,7 @@ impl<R: Rows> EntryStore<R> {
     ) -> Result<Vec<(Collection, Vec<u8>)>, R::Error> {
         let id = entry.header().id();
         let mut ops = Vec::new();
-        for (dot, collection, op) in applied(entry) {
+        for (dot, collection, op) in super::map_ops(entry) {
             let all = self.elements_if_restated(collection, op.key())?;
             let has_winner = matches!(collection.kind(), Kind::Map | Kind::Register);
             let rival = all.iter().find(|element| has_winner && element.dot() == dot);
@@ -180,10 +203,10 @@ impl<R: Rows> EntryStore<R> {
         collection: &Collection,
         key: &[u8],
     ) -> Result<Vec<Element>, R::Error> {
-        let alive = map::find(collection, key, &self.rows)?;
+        let alive = map::find(collection, key, self.rows)?;
         for at in alive.positions() {
             if self.rows.get(&origin_row(at))?.is_some() {
-                return alive.elements(&self.rows, &self.catalog);
+                return alive.elements(self.rows, self.catalog);
             }
         }
         Ok(Vec::new())

@@ -14,22 +14,48 @@
 //! permanently. The member who removed their author may be removed in turn, which makes them valid
 //! again, and by then no other replica may have a copy.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem};
 
 use aether_core::{
     Hash,
     wire::{Reader, Writer},
 };
 
-use super::{EntryStore, Node, layout, restore, tip};
+use super::{EntryStore, Node, keyring, layout, restore, tip};
 use crate::log::proto::{
     access::Pinned,
     entry::{Authority, Checked, Collection, Entry, Header, Payload},
     feed::{Feed, Kept as _, Nodes, Shape, Tip},
     id::{EntryId, FeedId, Position},
     map,
-    rows::{Rows, scan_prefix},
+    rows::{Rows, Table, scan_prefix},
 };
+
+/// Maximum size of the entries revoked at once that are remembered whole. Tests use a lower limit.
+const MAX_REVOKED_BYTES: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+
+/// The entries that access control has just revoked.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Revoked {
+    pub(crate) feeds: BTreeSet<FeedId>,
+    pub(crate) entries: Vec<Entry>,
+    /// The feeds with entries that didn't fit in `entries`.
+    pub(crate) cut: BTreeSet<FeedId>,
+    bytes: usize,
+}
+
+impl Revoked {
+    fn add(&mut self, entry: &Entry) {
+        self.feeds.insert(entry.header().feed());
+        let bytes = entry.header().encode().len() + entry.payload().as_bytes().len();
+        self.bytes = self.bytes.saturating_add(bytes);
+        if self.bytes <= MAX_REVOKED_BYTES {
+            self.entries.push(entry.clone());
+        } else {
+            self.cut.insert(entry.header().feed());
+        }
+    }
+}
 
 /// The progress of staging a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,8 +74,8 @@ pub enum Staged {
 impl<R: Rows> EntryStore<R> {
     /// Returns the headers with access operations, parents before children within each feed.
     pub fn operations(&self) -> impl Iterator<Item = Result<Checked<Header>, R::Error>> {
-        let (first, end) = layout::operations();
-        let rows = self.rows.scan(&first, Some(&end));
+        let table = Table::AccessOperations;
+        let rows = self.rows.scan(&table.prefix(), Some(&table.end()));
         rows.map(|row| {
             let (local, tip) = layout::read_entry(&row?.0);
             let value = self.rows.get(&layout::header(local, tip))?;
@@ -84,11 +110,13 @@ impl<R: Rows> EntryStore<R> {
     }
 
     /// Whether a retained entry has an effect.
-    pub(super) fn counts(&self, local: u32, tip: Tip) -> Result<bool, R::Error> {
-        match self.at(local).feed().shape() {
-            Shape::Open(_) => Ok(true),
-            Shape::Pinned(_) => Ok(self.rows.get(&layout::uncounted(local, tip))?.is_none()),
-        }
+    pub(in crate::log) fn has_effect(&self, local: u32, tip: Tip) -> Result<bool, R::Error> {
+        self.catalog.counts(&self.rows, local, tip)
+    }
+
+    /// Returns what was revoked since the last call.
+    pub(crate) fn take_revoked(&mut self) -> Revoked {
+        mem::take(&mut self.revoked)
     }
 
     /// Drops a feed, except for its fork evidence and its first header. Reads the whole feed.
@@ -196,7 +224,7 @@ impl<R: Rows> EntryStore<R> {
     }
 
     /// Keeps what others may have built on in an entry that is about to lose its effect, and
-    /// returns the entry. For `searched`, see [`keep_spares`](Self::keep_spares).
+    /// returns the entry. For `searched`, see [`keep`](super::spares::SparesMut::keep).
     fn revoke(
         &mut self,
         local: u32,
@@ -204,8 +232,8 @@ impl<R: Rows> EntryStore<R> {
         searched: &mut BTreeSet<Collection>,
     ) -> Result<Option<Entry>, R::Error> {
         let Some(entry) = self.entry(local, tip)? else { return Ok(None) };
-        self.keep_spares(&entry, searched)?;
-        self.trace(&entry)?;
+        self.spares_mut().keep(&entry, searched)?;
+        self.traces_mut().trace(&entry)?;
         self.revoked.add(&entry);
         Ok(Some(entry))
     }
@@ -236,7 +264,7 @@ impl<R: Rows> EntryStore<R> {
         let Some(at) = self.position(&entry.header().id())? else { return Ok(()) };
         match counts {
             true => {
-                self.note_overwrites(&entry)?;
+                self.traces_mut().note_overwrites(&entry)?;
                 self.put_changes(local, &entry, at)?;
             }
             false => self.drop_changes(&entry, at)?,
@@ -274,7 +302,7 @@ impl<R: Rows> EntryStore<R> {
     /// A staged entry.
     pub fn staged(&self, id: &EntryId) -> Result<Option<Entry>, R::Error> {
         let Some(value) = self.rows.get(&layout::staged(id))? else { return Ok(None) };
-        self.opened(unpack(&value)).map(Some)
+        keyring::opened(&self.rows, unpack(&value)).map(Some)
     }
 
     /// Returns how much of the chain that ends at a pinned entry is staged. Reads the staged

@@ -6,16 +6,18 @@
 
 use aether_core::wire::{Reader, WireError};
 
-use super::{
-    layout::{CREDENTIALS, HEADERS, STAGED, WITNESSES},
-    pages,
-};
+use super::pages;
 use crate::log::proto::{
     archive::Record,
     entry::Header,
     id::{FeedId, Position},
-    rows::Base,
+    rows::{Base, Table},
 };
+
+const CREDENTIALS: u8 = Table::Credentials.byte();
+const HEADERS: u8 = Table::Headers.byte();
+const WITNESSES: u8 = Table::Witnesses.byte();
+const STAGED: u8 = Table::Staged.byte();
 
 /// The key prefixes of the rows to salvage.
 pub const KEPT: [u8; 4] = [CREDENTIALS, HEADERS, WITNESSES, STAGED];

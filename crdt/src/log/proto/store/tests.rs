@@ -319,7 +319,7 @@ fn of_each_row_that_counts_the_content_is_reported() {
 
     // Nothing is returned for a payload with a missing page, or for truncated data.
     let mut torn = store.rows().clone();
-    torn.retain(|row, _| row[0] != layout::PAYLOADS);
+    torn.retain(|row, _| row[0] != Table::Payloads.byte());
     let header = first.header().encode();
     let Ok(none) = salvage::entry(&torn, Position::from_number(1), header, |_| false);
     assert_eq!(none, None);

@@ -13,6 +13,8 @@
 //! A peer or an archive may *offer* a revoked entry. It is traced only if a remaining operation
 //! leads to its hash, since a removed member can still sign anything.
 
+mod overwrites;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter,
@@ -24,26 +26,26 @@ use aether_core::{
     wire::{Reader, Writer},
 };
 
+pub(in crate::log) use self::overwrites::is_reissued_as;
 use super::{
-    EntryStore, overwrites,
+    Catalog, EntryStore, map_ops,
     revocation::{pack, unpack},
 };
 use crate::log::proto::{
     entry::{Collection, Entry},
     id::{Dot, EntryId, FeedId},
     map::Change,
-    rows::{Base, Rows, prefix_end, scan_prefix},
+    rows::{Base, Rows, Table, prefix_end, scan_prefix},
 };
 
-const TRACES: u8 = 29;
-const UNREPAIRED: [u8; 2] = [30, 0];
-const PROOFS: [u8; 2] = [30, 1];
+const UNREPAIRED: [u8; 2] = [Table::Repairs.byte(), 0];
+const PROOFS: [u8; 2] = [Table::Repairs.byte(), 1];
 const KEY: Domain = Domain::new("aether 2026-12 traced key v1");
 const WELL_FORMED: &str = "rows written by this store are well-formed";
 
 /// The in-memory state of the traces.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Traces {
+pub(crate) struct Traces {
     feeds: BTreeSet<FeedId>,
     /// The offered entries, by their first dots.
     offered: BTreeMap<Dot, Arc<Entry>>,
@@ -57,8 +59,8 @@ pub(super) struct Traces {
 impl Traces {
     pub(super) fn read<B: Base>(rows: &B) -> Result<Self, B::Error> {
         let mut feeds = BTreeSet::new();
-        let mut from = vec![TRACES];
-        while let Some(row) = rows.scan(&from, Some(&[TRACES + 1])).next() {
+        let mut from = Table::Traces.prefix().to_vec();
+        while let Some(row) = rows.scan(&from, Some(&Table::Traces.end())).next() {
             let feed = FeedId::read(&mut Reader::new(&row?.0[1..])).expect(WELL_FORMED);
             from = prefix_end(&feed_prefix(&feed)).expect("the first byte is below 255");
             feeds.insert(feed);
@@ -68,18 +70,30 @@ impl Traces {
 
     pub(super) fn offer(&mut self, entry: &Arc<Entry>) {
         let first = entry.header().id().dot(0);
-        let matters = self.awaited.contains(&first) || overwrites::ops(entry).next().is_some();
+        let matters = self.awaited.contains(&first) || map_ops(entry).next().is_some();
         self.needs_search |= self.offered.insert(first, entry.clone()).is_none() && matters;
     }
 
     pub(super) fn forget_offered(&mut self) {
         self.offered.clear();
     }
+
+    pub(crate) fn is_traced(&self, feed: &FeedId) -> bool {
+        self.feeds.contains(feed)
+    }
+
+    pub(crate) const fn needs_search(&self) -> bool {
+        self.needs_search
+    }
+
+    pub(crate) const fn lacks_repairs(&self) -> bool {
+        self.lacks_repairs
+    }
 }
 
 fn feed_prefix(feed: &FeedId) -> Vec<u8> {
     let mut writer = Writer::default();
-    feed.write(writer.u8(TRACES));
+    feed.write(writer.u8(Table::Traces.byte()));
     writer.finish()
 }
 
@@ -102,37 +116,53 @@ pub(crate) fn has_proof<B: Base>(rows: &B, entry: &Hash) -> Result<bool, B::Erro
     Ok(rows.get(&proof_row(entry))?.is_some())
 }
 
+pub(super) fn proof<B: Base>(rows: &B, entry: &Hash) -> Result<Option<Entry>, B::Error> {
+    Ok(rows.get(&proof_row(entry))?.map(|value| unpack(&value)))
+}
+
 fn encode(dots: &[Dot]) -> Vec<u8> {
     let mut writer = Writer::default();
     dots.iter().for_each(|dot| dot.write(&mut writer));
     writer.finish()
 }
 
+/// The traces with their rows.
+pub(crate) struct TracesMut<'a, R> {
+    state: &'a mut Traces,
+    rows: &'a mut R,
+    catalog: &'a Catalog,
+    /// Whether some feed has lost all its entries, and so may have been reissued.
+    has_credentials: bool,
+}
+
 impl<R: Rows> EntryStore<R> {
+    pub(crate) const fn traces(&self) -> &Traces {
+        &self.traces
+    }
+
+    pub(crate) const fn traces_mut(&mut self) -> TracesMut<'_, R> {
+        let Self { traces, rows, catalog, has_credentials, .. } = self;
+        TracesMut { state: traces, rows, catalog, has_credentials: *has_credentials }
+    }
+}
+
+impl<R: Rows> TracesMut<'_, R> {
     /// Stores the traces of a revoked entry.
     pub(super) fn trace(&mut self, entry: &Entry) -> Result<(), R::Error> {
-        for (dot, collection, op) in overwrites::ops(entry) {
+        for (dot, collection, op) in map_ops(entry) {
             self.rows.put(trace_row(collection, op.key(), &dot), encode(op.over()))?;
-            self.traces.feeds.insert(dot.feed);
+            self.state.feeds.insert(dot.feed);
         }
-        if self.is_traced(&entry.header().feed()) { self.request_search() } else { Ok(()) }
+        if self.state.is_traced(&entry.header().feed()) { self.request_search() } else { Ok(()) }
     }
 
-    pub(crate) fn is_traced(&self, feed: &FeedId) -> bool {
-        self.traces.feeds.contains(feed)
-    }
-
-    pub(super) fn has_trace(
-        &self,
-        collection: &Collection,
-        key: &[u8],
-        dot: &Dot,
-    ) -> Result<bool, R::Error> {
-        Ok(self.is_traced(&dot.feed) && self.rows.get(&trace_row(collection, key, dot))?.is_some())
+    fn has_trace(&self, collection: &Collection, key: &[u8], dot: &Dot) -> Result<bool, R::Error> {
+        Ok(self.state.is_traced(&dot.feed)
+            && self.rows.get(&trace_row(collection, key, dot))?.is_some())
     }
 
     /// Returns the dots that a feed's revoked operations on a key name, from `first` up to `last`.
-    pub(super) fn named_by_traces(
+    fn named_by_traces(
         &self,
         collection: &Collection,
         key: &[u8],
@@ -153,38 +183,38 @@ impl<R: Rows> EntryStore<R> {
         Ok(dots)
     }
 
-    pub(crate) fn forget_traces(&mut self, feed: &FeedId) -> Result<(), R::Error> {
-        self.traces.feeds.remove(feed);
+    pub(crate) fn forget(&mut self, feed: &FeedId) -> Result<(), R::Error> {
+        self.state.feeds.remove(feed);
         self.delete_prefix(&feed_prefix(feed))
     }
 
-    pub(super) fn is_offered(&self, dot: &Dot) -> bool {
-        self.traces.offered.contains_key(&Dot { index: 0, ..*dot })
+    fn is_offered(&self, dot: &Dot) -> bool {
+        self.state.offered.contains_key(&Dot { index: 0, ..*dot })
     }
 
     /// Traces the offered entry that has this dot, and its offered ancestors. Returns them.
-    pub(super) fn accept_offer(&mut self, dot: Dot) -> Result<Vec<Entry>, R::Error> {
+    fn accept_offer(&mut self, dot: Dot) -> Result<Vec<Entry>, R::Error> {
         let mut accepted = Vec::new();
         let mut next = Some(Dot { index: 0, ..dot });
         while let Some(first) = next
-            && let Some(entry) = self.traces.offered.remove(&first)
+            && let Some(entry) = self.state.offered.remove(&first)
         {
-            self.traces.awaited.remove(&first);
-            if self.position(&entry.header().id())?.is_some() {
+            self.state.awaited.remove(&first);
+            if self.catalog.position(self.rows, &entry.header().id())?.is_some() {
                 break;
             }
             self.trace(&entry)?;
             next = entry.header().parent().map(|parent| parent.dot(0));
-            self.traces.awaited.extend(next);
+            self.state.awaited.extend(next);
             accepted.push(Arc::unwrap_or_clone(entry));
         }
         Ok(accepted)
     }
 
     /// Accepts the offers that continue a chain which was accepted earlier.
-    pub(super) fn accept_awaited(&mut self) -> Result<Vec<Entry>, R::Error> {
+    fn accept_awaited(&mut self) -> Result<Vec<Entry>, R::Error> {
         let mut accepted = Vec::new();
-        for dot in self.traces.awaited.clone() {
+        for dot in self.state.awaited.clone() {
             accepted.extend(self.accept_offer(dot)?);
         }
         Ok(accepted)
@@ -192,11 +222,11 @@ impl<R: Rows> EntryStore<R> {
 
     /// Requests a search if a new entry may call for a repair, or may be one that was lacking.
     pub(super) fn note_overwrites(&mut self, entry: &Entry) -> Result<(), R::Error> {
-        if !self.has_credentials && self.traces.feeds.is_empty() && self.traces.offered.is_empty() {
+        if !self.has_credentials && self.state.feeds.is_empty() && self.state.offered.is_empty() {
             return Ok(());
         }
-        for (dot, collection, op) in overwrites::ops(entry) {
-            if (self.traces.lacks_repairs && *op.change() == Change::Remove)
+        for (dot, collection, op) in map_ops(entry) {
+            if (self.state.lacks_repairs && *op.change() == Change::Remove)
                 || self.has_trace(collection, op.key(), &dot)?
                 || self.is_any_revoked(collection, op.key(), op.over())?
             {
@@ -208,22 +238,14 @@ impl<R: Rows> EntryStore<R> {
 
     /// Requests a search for overwrites, also across restarts.
     pub(crate) fn request_search(&mut self) -> Result<(), R::Error> {
-        self.traces.needs_search = true;
+        self.state.needs_search = true;
         self.rows.put(UNREPAIRED.to_vec(), Vec::new())
-    }
-
-    pub(crate) const fn needs_search(&self) -> bool {
-        self.traces.needs_search
-    }
-
-    pub(crate) const fn lacks_repairs(&self) -> bool {
-        self.traces.lacks_repairs
     }
 
     /// Ends a search. If repairs are still lacking, it is repeated after a restart.
     pub(crate) fn end_search(&mut self, lacks_repairs: bool) -> Result<(), R::Error> {
-        self.traces.needs_search = false;
-        self.traces.lacks_repairs = lacks_repairs;
+        self.state.needs_search = false;
+        self.state.lacks_repairs = lacks_repairs;
         if lacks_repairs { Ok(()) } else { self.delete_prefix(&UNREPAIRED) }
     }
 
@@ -231,13 +253,9 @@ impl<R: Rows> EntryStore<R> {
         self.rows.put(proof_row(&entry.header().hash()), pack(entry))
     }
 
-    pub(super) fn proof(&self, hash: &Hash) -> Result<Option<Entry>, R::Error> {
-        Ok(self.rows.get(&proof_row(hash))?.map(|value| unpack(&value)))
-    }
-
     /// Lists the proofs. Reads all of them.
     pub(crate) fn proofs(&self) -> Result<BTreeSet<EntryId>, R::Error> {
-        scan_prefix(&self.rows, &PROOFS).map(|row| Ok(unpack(&row?.1).header().id())).collect()
+        scan_prefix(self.rows, &PROOFS).map(|row| Ok(unpack(&row?.1).header().id())).collect()
     }
 
     pub(crate) fn forget_proofs(&mut self) -> Result<(), R::Error> {
@@ -245,7 +263,7 @@ impl<R: Rows> EntryStore<R> {
     }
 
     fn delete_prefix(&mut self, prefix: &[u8]) -> Result<(), R::Error> {
-        let rows = scan_prefix(&self.rows, prefix).map(|row| Ok(row?.0));
+        let rows = scan_prefix(self.rows, prefix).map(|row| Ok(row?.0));
         let rows = rows.collect::<Result<Vec<_>, R::Error>>()?;
         rows.iter().try_for_each(|row| self.rows.delete(row))
     }

@@ -6,7 +6,7 @@ use super::{EntryStore, layout, restore};
 use crate::log::proto::{
     feed::{Chains, Shape, Tip},
     id::{EntryId, FeedId, Position},
-    rows::Rows,
+    rows::{Base, Rows},
 };
 
 /// An entry as it is stored.
@@ -62,7 +62,7 @@ impl<R: Rows> EntryStore<R> {
             }
             Shape::Pinned(chains) if level.iter().nth(1).is_some() => {
                 let Some(tip) = chains.pinned().nth(branch) else { return Ok(None) };
-                self.ancestor(local, tip, number)?.map(|tip| tip.hash)
+                ancestor(&self.rows, local, tip, number)?.map(|tip| tip.hash)
             }
             _ => None,
         };
@@ -78,7 +78,7 @@ impl<R: Rows> EntryStore<R> {
     /// Returns a walker at the parent of this walker's entry, or `None` at the first entry.
     pub fn below(&self, walker: &Walker) -> Result<Option<Walker>, R::Error> {
         let Walker { local, behind, branch } = *walker;
-        let parent = self.parent(local, behind)?;
+        let parent = parent(&self.rows, local, behind)?;
         Ok(parent.map(|behind| Walker { local, behind, branch }))
     }
 
@@ -108,7 +108,7 @@ impl<R: Rows> EntryStore<R> {
             Shape::Open(branches) => branches,
             Shape::Pinned(chains) => return self.pinned_walkers(local, chains, theirs, is_forked),
         };
-        let shared = self.shared(local, theirs)?;
+        let shared = shared(&self.rows, local, theirs)?;
         let top = branches.tips().map(|tip| tip.number).max().unwrap_or(0);
         if shared.is_empty() && !is_forked && theirs.iter().any(|tip| tip.number > top) {
             return Ok(Vec::new());
@@ -147,7 +147,7 @@ impl<R: Rows> EntryStore<R> {
         theirs: &[Tip],
         is_forked: bool,
     ) -> Result<Vec<Walker>, R::Error> {
-        let shared = self.shared(local, theirs)?;
+        let shared = shared(&self.rows, local, theirs)?;
         let tips: Vec<Tip> = chains.pinned().collect();
         if let [tip] = tips[..] {
             // A peer that is ahead already has the pinned chain, but hasn't received the removal
@@ -164,37 +164,37 @@ impl<R: Rows> EntryStore<R> {
             // Start each chain where it diverges from earlier chains or from the peer's entries.
             let mut at = Some(tip);
             while let Some(tip) = at.filter(|tip| !shared.contains(tip) && on.insert(*tip)) {
-                at = self.parent(local, tip)?;
+                at = parent(&self.rows, local, tip)?;
             }
             walkers.push(Walker::new(local, at.unwrap_or(Tip::ROOT), place));
         }
         Ok(walkers)
     }
+}
 
-    /// Returns those of the tips that are retained here.
-    fn shared(&self, local: u32, theirs: &[Tip]) -> Result<Vec<Tip>, R::Error> {
-        let mut shared = Vec::new();
-        for tip in theirs {
-            if self.rows.get(&layout::header(local, *tip))?.is_some() {
-                shared.push(*tip);
-            }
+/// Returns those of the tips that are retained here.
+fn shared<B: Base>(rows: &B, local: u32, theirs: &[Tip]) -> Result<Vec<Tip>, B::Error> {
+    let mut shared = Vec::new();
+    for tip in theirs {
+        if rows.get(&layout::header(local, *tip))?.is_some() {
+            shared.push(*tip);
         }
-        Ok(shared)
     }
+    Ok(shared)
+}
 
-    /// Returns the parent of a retained entry, or `None` for the first entry.
-    fn parent(&self, local: u32, tip: Tip) -> Result<Option<Tip>, R::Error> {
-        let value = self.rows.get(&layout::header(local, tip))?;
-        let parent = value.and_then(|value| restore(layout::read_header(&value).1).parent());
-        Ok(parent.map(|id| super::tip(&id)))
-    }
+/// Returns the parent of a retained entry, or `None` for the first entry.
+pub(super) fn parent<B: Base>(rows: &B, local: u32, tip: Tip) -> Result<Option<Tip>, B::Error> {
+    let value = rows.get(&layout::header(local, tip))?;
+    let parent = value.and_then(|value| restore(layout::read_header(&value).1).parent());
+    Ok(parent.map(|id| super::tip(&id)))
+}
 
-    /// Returns the entry with this number among a tip and its ancestors.
-    fn ancestor(&self, local: u32, tip: Tip, number: u64) -> Result<Option<Tip>, R::Error> {
-        let mut at = Some(tip);
-        while let Some(tip) = at.filter(|tip| tip.number > number) {
-            at = self.parent(local, tip)?;
-        }
-        Ok(at.filter(|tip| tip.number == number))
+/// Returns the entry with this number among a tip and its ancestors.
+fn ancestor<B: Base>(rows: &B, local: u32, tip: Tip, number: u64) -> Result<Option<Tip>, B::Error> {
+    let mut at = Some(tip);
+    while let Some(tip) = at.filter(|tip| tip.number > number) {
+        at = parent(rows, local, tip)?;
     }
+    Ok(at.filter(|tip| tip.number == number))
 }

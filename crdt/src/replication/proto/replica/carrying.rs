@@ -18,23 +18,22 @@ mod expelling;
 mod overwriting;
 mod shelving;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
+use std::{collections::BTreeMap, time::Duration};
+
+use aether_core::{Hash, Time};
+
+use super::{
+    Warning, clock::WallClock, reissuing::reissue, restating::Withdrawals, signers::Signers,
+    space_log::SpaceLog, writer::Writer,
 };
-
-use aether_core::{Hash, PublicKey, Time};
-
-use super::Replica;
 use crate::log::proto::{
     access::FeedStatus,
     change::copy,
     directory,
-    entry::{Collection, Draft, Header, Payload},
-    id::{FeedId, Position},
+    entry::{Collection, Header, Payload},
+    id::Position,
     rows::Base,
-    space::Role,
-    time::{Hybrid, Wall},
+    store,
 };
 
 /// The minimum interval between checks that peers cause. A check reads a document's whole log.
@@ -47,157 +46,157 @@ const OFFER_LIFETIME: Duration = Duration::from_secs(600);
 pub(super) struct Carrying {
     next_check: Option<Time>,
     offers_expire: Option<Time>,
-    search: Option<overwriting::Search>,
+    maps: overwriting::MapRepairs,
     /// The hashes of the spares that need a copy which this node can't write, with the log position
     /// at which that was found.
     uncopied: BTreeMap<Collection, (Position, Vec<Hash>)>,
     /// The number of access operations after the previous input.
     access_ops: usize,
-    /// The documents whose [early] entries were copied, with the local feed at the time.
-    early_copied: BTreeSet<(FeedId, Collection)>,
-    /// The time of the latest own entry, and the clock, when [removals](expelling) were repeated.
-    repeated: Option<(Hybrid, Wall)>,
-    /// The members whose removal by this node a fork has just evicted, with their rights before.
-    evicted: BTreeMap<PublicKey, expelling::Rights>,
+    early: early::EarlyCopies,
+    removals: expelling::RepeatedRemovals,
 }
 
-impl<B: Base> Replica<B> {
+/// What others have to learn of a round of repairs.
+pub(super) struct Carried {
+    /// Whether peers are to be sent spares, for a repair that this node can't write.
+    pub(super) has_spares: bool,
+    pub(super) warning: Option<Warning>,
+}
+
+impl Carrying {
     /// Makes the repairs that an input calls for.
-    pub(super) fn carry(&mut self, now: Time) -> Result<(), B::Error> {
-        self.carry_early(now)?;
-        self.repeat_removals(now)?;
-        self.repeat_evicted_removals(now)?;
-        let revoked = self.store.take_revoked();
-        self.keep_revoked(now, &revoked)?;
+    pub(super) fn carry<B: Base>(
+        &mut self,
+        writer: &mut Writer<'_, B>,
+        withdrawals: &mut Withdrawals,
+        clock: &WallClock,
+    ) -> Result<Carried, B::Error> {
+        let now = writer.now;
+        self.early.copy(writer)?;
+        self.removals.repeat_postdated(writer, clock)?;
+        expelling::repeat_evicted(writer)?;
+        let revoked = writer.store_mut().take_revoked();
+        let warning = shelving::keep_revoked(writer, &revoked)?;
         // An author can evict its own open feeds at will, which mustn't cost a search each time.
-        let is_removal = revoked.feeds.iter().any(|feed| !self.is_open(feed));
-        let is_access_changed = is_removal || self.carrying.access_ops != self.access.len();
+        let is_removal = revoked.feeds.iter().any(|feed| !writer.log.is_open(feed));
+        let is_access_changed = is_removal || self.access_ops != writer.access().len();
         if is_access_changed {
-            self.review_shelf(now)?;
-            self.carrying.access_ops = self.access.len();
-            self.reissue(now)?;
-            if self.store.lacks_repairs() {
-                self.store.request_search()?;
-            }
-            for document in self.carrying.uncopied.keys() {
-                self.store.set_unchecked(*document)?;
-            }
+            self.on_access_changed(writer)?;
         }
-        let ends_offers = !self.store.has_room_for_offers()
-            || self.carrying.offers_expire.is_some_and(|at| at <= now);
-        self.repair_maps(now, is_access_changed || ends_offers)?;
-        let is_due = self.check_due().is_some_and(|at| at <= now);
-        if self.store.take_urgent() || is_removal || is_due || ends_offers {
-            for document in self.store.unchecked().clone() {
-                self.check_document(now, document)?;
-                self.carrying.next_check = Some(now + CHECK_GAP);
+        let ends_offers = !writer.store().spares().has_room_for_offers()
+            || self.offers_expire.is_some_and(|at| at <= now);
+        let is_urgent = is_access_changed || ends_offers;
+        let mut has_spares = !self.maps.repair(writer, withdrawals, is_urgent)?;
+        let is_due = self.check_due(writer.log).is_some_and(|at| at <= now);
+        if writer.store_mut().spares_mut().take_urgent() || is_removal || is_due || ends_offers {
+            for document in writer.store().spares().unchecked().clone() {
+                has_spares |= !self.check_document(writer, document)?;
+                self.next_check = Some(now + CHECK_GAP);
             }
         }
         if ends_offers {
-            self.store.forget_offered();
-            self.carrying.offers_expire = None;
+            writer.store_mut().forget_offered();
+            self.offers_expire = None;
         }
-        Ok(())
+        Ok(Carried { has_spares, warning })
+    }
+
+    fn on_access_changed<B: Base>(&mut self, writer: &mut Writer<'_, B>) -> Result<(), B::Error> {
+        shelving::review_shelf(writer)?;
+        self.access_ops = writer.access().len();
+        reissue(writer)?;
+        let store = writer.store_mut();
+        if store.traces().lacks_repairs() {
+            store.traces_mut().request_search()?;
+        }
+        self.uncopied.keys().try_for_each(|document| store.spares_mut().set_unchecked(*document))
     }
 
     /// Returns when [`carry`](Self::carry) has work to do without further input.
-    pub(super) fn carry_due(&self) -> Option<Time> {
+    pub(super) fn due<B: Base>(
+        &self,
+        log: &SpaceLog<B>,
+        signers: &Signers,
+        clock: &WallClock,
+    ) -> Option<Time> {
         let all = [
-            self.check_due(),
-            self.search_due(),
-            self.repetition_due(),
-            self.carrying.offers_expire,
+            self.check_due(log),
+            self.maps.due(log),
+            self.removals.due(signers, clock),
+            self.offers_expire,
         ];
         all.into_iter().flatten().min()
     }
 
-    fn check_due(&self) -> Option<Time> {
-        let at = self.carrying.next_check.unwrap_or(Time::ZERO);
-        (!self.store.unchecked().is_empty()).then_some(at)
+    fn check_due<B: Base>(&self, log: &SpaceLog<B>) -> Option<Time> {
+        let at = self.next_check.unwrap_or(Time::ZERO);
+        (!log.store().spares().unchecked().is_empty()).then_some(at)
     }
 
-    fn is_open(&self, feed: &FeedId) -> bool {
-        let status = |authority| self.access.standing(*feed, authority);
-        self.store.known(feed).is_some_and(|known| status(known.authority()) == FeedStatus::Open)
-    }
-
-    pub(super) fn may_write(&self) -> bool {
-        self.expulsion.is_none()
-            && self.access.role_of(&self.own.key.public()) >= Some(Role::Writer)
-    }
-
-    /// Copies the spares that a document needs, or else notes them for the peers.
-    fn check_document(&mut self, now: Time, document: Collection) -> Result<(), B::Error> {
-        self.carrying.uncopied.remove(&document);
+    /// Copies the spares that a document needs, or else notes them for the peers and returns
+    /// `false`.
+    fn check_document<B: Base>(
+        &mut self,
+        writer: &mut Writer<'_, B>,
+        document: Collection,
+    ) -> Result<bool, B::Error> {
+        self.uncopied.remove(&document);
+        let space = writer.log.space();
+        let store = writer.store_mut();
         // A stale set may still show a deletion that was revoked.
-        if !self.store.stale().contains(&*directory::DELETED)
-            && directory::is_deleted(self.store.rows(), &document)?
+        if !store.stale().contains(&*directory::DELETED)
+            && directory::is_deleted(store.rows(), &document)?
         {
             // Check again when access changes, which may revoke the deletion.
-            self.carrying.uncopied.insert(document, (Position::ZERO, Vec::new()));
-            return self.store.set_checked(&document, true);
+            self.uncopied.insert(document, (Position::ZERO, Vec::new()));
+            store.spares_mut().set_checked(&document, true)?;
+            return Ok(true);
         }
-        let needed = self.store.needed_spares(&self.space, document)?;
+        let needed = store.spares_mut().needed(&space, document)?;
         let ops = needed.iter().rev().flat_map(copy::ops).map(|op| (document, op));
-        let is_copied = needed.is_empty() || (self.may_write() && self.write_ops(now, ops)?);
+        let is_copied = needed.is_empty() || (writer.may_write() && writer.write_ops(ops)?);
         if !is_copied {
             let hashes = needed.iter().map(|spare| spare.header().hash()).collect();
-            self.carrying.uncopied.insert(document, (self.store.last(), hashes));
-            self.schedule_announce(now);
+            self.uncopied.insert(document, (writer.store().last(), hashes));
         }
-        self.store.set_checked(&document, !is_copied)
+        writer.store_mut().spares_mut().set_checked(&document, !is_copied)?;
+        Ok(is_copied)
     }
 
-    /// Appends operations to the local feed. Returns whether all were admitted.
-    fn write_ops(
-        &mut self,
-        now: Time,
-        ops: impl IntoIterator<Item = (Collection, Vec<u8>)>,
-    ) -> Result<bool, B::Error> {
-        for draft in drafts(ops) {
-            if self.draft(now, draft, &[])?.is_err() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Returns the spares to send to a peer, once it has been sent all synced entries.
-    pub(super) fn uncopied(&self) -> Vec<Hash> {
-        let synced = self.carrying.uncopied.values().filter(|(at, _)| *at <= self.synced);
-        synced.flat_map(|(_, hashes)| hashes).copied().collect()
+    /// Returns the spares to send to a peer, once it has been sent all entries up to `synced`.
+    pub(super) fn spares<B: Base>(
+        &self,
+        log: &mut SpaceLog<B>,
+        synced: Position,
+    ) -> Result<Vec<Hash>, B::Error> {
+        let uncopied = self.uncopied.values().filter(|(at, _)| *at <= synced);
+        let uncopied = uncopied.flat_map(|(_, hashes)| hashes).copied();
+        Ok(uncopied.chain(self.maps.unrepaired(log, synced)?).collect())
     }
 
     /// Holds on to an entry from a member or an archive if access control bars it, in case a
     /// remaining member has built on it.
-    pub(super) fn hold_if_revoked(&mut self, now: Time, header: &[u8], payload: &[u8]) {
-        if self.access.is_empty() || !self.store.has_room_for_offers() {
+    pub(super) fn hold_if_revoked<B: Base>(
+        &mut self,
+        now: Time,
+        log: &mut SpaceLog<B>,
+        header: &[u8],
+        payload: &[u8],
+    ) {
+        if log.access().is_empty() || !log.store().spares().has_room_for_offers() {
             return;
         }
         let Ok(header) = Header::decode(header) else { return };
-        let status = self.authority_of(&header).map(|by| self.access.standing(header.feed(), by));
+        let status = log.authority_of(&header).map(|by| log.access().standing(header.feed(), by));
         if status == Some(FeedStatus::Open) {
             return;
         }
         let Ok(payload) = Payload::decode(payload.to_vec()) else { return };
-        if let Some(entry) = copy::verify(&self.space, header, payload)
-            && let Ok(entry) = self.store.opened(entry)
+        if let Some(entry) = copy::verify(&log.space(), header, payload)
+            && let Ok(entry) = store::opened(log.store().rows(), entry)
         {
-            self.store.offer_spare(entry);
-            self.carrying.offers_expire = Some(now + OFFER_LIFETIME);
+            log.store_mut().offer_revoked(entry);
+            self.offers_expire = Some(now + OFFER_LIFETIME);
         }
     }
-}
-
-/// Fills as many drafts as the operations need. Each operation must fit in an entry.
-pub(super) fn drafts(ops: impl IntoIterator<Item = (Collection, Vec<u8>)>) -> Vec<Draft> {
-    let mut drafts: Vec<Draft> = Vec::new();
-    for (collection, op) in ops {
-        if drafts.last_mut().is_none_or(|last| last.op(collection, op.clone()).is_err()) {
-            let mut draft = Draft::new();
-            draft.op(collection, op).expect("an empty draft has room for one operation");
-            drafts.push(draft);
-        }
-    }
-    drafts
 }

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aether_core::{PublicKey, Time};
+use aether_core::PublicKey;
 
-use super::{Replica, Warning};
-use crate::{
-    log::proto::{access::FeedStatus, id::FeedId, rows::Base, store::FeedRecord},
-    replication::proto::sync::Row,
+use super::{commits::Synced, sessions::Sessions, signers::Signers, space_log::SpaceLog};
+use crate::log::proto::{
+    id::{EntryId, FeedId},
+    rows::Base,
+    time::Wall,
 };
 
 /// This node's writes at some moment, and the peers that have confirmed all of them since.
@@ -55,95 +56,84 @@ pub enum SyncError {
     Unwritten,
 }
 
-impl<B: Base> Replica<B> {
-    /// Starts tracking the writes that are synced on this node now.
-    ///
-    /// # Errors
-    /// The latest writes are void, or the base can't be read.
-    pub fn track_delivery(&mut self, now: Time) -> Result<Delivery, SyncError> {
-        self.check_deliverable()?;
-        let me = self.own.key.public();
-        let latest = self.store.catalog().feeds().iter().rfind(|known| known.id().author == me);
-        if let Some(known) = latest.filter(|known| self.is_cut_off(known))
-            && !self.store.set_aside(&known.id()).map_err(|_| SyncError::Unwritten)?.is_empty()
+impl Delivery {
+    /// Starts tracking the writes that are synced now.
+    pub(super) fn new<B: Base>(
+        wall: Wall,
+        log: &SpaceLog<B>,
+        signers: &Signers,
+        synced: &Synced,
+    ) -> Result<Self, SyncError> {
+        let me = signers.me();
+        let latest = log.store().catalog().feeds().iter().rfind(|known| known.id().author == me);
+        if let Some(feed) = latest.map(|known| known.id()).filter(|feed| !log.is_open(feed))
+            && !log.store().set_aside(&feed).map_err(|_| SyncError::Unwritten)?.is_empty()
         {
             return Err(SyncError::Dropped);
         }
-        let tops = self.own_tops();
-        // Only the current feed is pushed. A comparison sends or confirms the others.
-        if self.holders_of(&tops).count() < self.sessions.len() {
-            self.schedule_announce(now);
-        }
-        let due = self.due_tops(now).map_err(|_| SyncError::Unwritten)?;
-        Ok(Delivery { tops, due, holders: BTreeSet::new(), keepers: self.access.keepers_of(&me) })
+        let tops = signers.tops(synced);
+        let due = match signers.postdated(wall) {
+            Some(_) => due_tops(wall, log, synced, &tops).map_err(|_| SyncError::Unwritten)?,
+            None => BTreeMap::new(),
+        };
+        Ok(Self { tops, due, holders: BTreeSet::new(), keepers: log.access().keepers_of(&me) })
     }
 
-    /// Whether this many peers have confirmed syncing the tracked writes, or there are none. Only
-    /// peers that may read count. A confirmation that this call has seen outlasts its session.
-    ///
-    /// # Errors
-    /// The writes can't arrive any more.
-    pub fn is_delivered(&self, delivery: &mut Delivery, nodes: usize) -> Result<bool, SyncError> {
-        self.check_deliverable()?;
-        let is_dropped = |(feed, top): (&FeedId, &u64)| {
-            self.rows.get(feed).map_or(0, Row::top) < *top
-                && self.store.known(feed).is_some_and(|known| self.is_cut_off(known))
-        };
-        if delivery.tops.iter().any(is_dropped) {
+    /// Whether some peer with a session hasn't confirmed the writes.
+    pub(super) fn lacks_any_of(&self, sessions: &Sessions) -> bool {
+        sessions.holders_of(&self.tops).count() < sessions.peers().count()
+    }
+
+    /// Adds the peers that have confirmed the writes, and returns whether there are `nodes`.
+    pub(super) fn update<B: Base>(
+        &mut self,
+        nodes: usize,
+        log: &SpaceLog<B>,
+        signers: &Signers,
+        synced: &Synced,
+        sessions: &Sessions,
+    ) -> Result<bool, SyncError> {
+        let is_dropped =
+            |(feed, top): (&FeedId, &u64)| synced.top(feed) < *top && !log.is_open(feed);
+        if self.tops.iter().filter(|(feed, _)| log.store().known(feed).is_some()).any(is_dropped) {
             return Err(SyncError::Dropped);
         }
-        if !delivery.tops.keys().all(|feed| self.rows.contains_key(feed)) {
+        if !self.tops.keys().all(|feed| synced.rows().contains_key(feed)) {
             // The writes have moved to another feed.
-            delivery.tops = self.own_tops();
+            self.tops = signers.tops(synced);
         }
-        delivery.holders.extend(self.holders_of(&delivery.tops));
-        if !delivery.due.is_empty() && delivery.holders.len() < nodes {
-            let mut due = delivery.tops.clone();
-            due.extend(&delivery.due);
-            if self.holders_of(&due).count() >= nodes {
+        self.holders.extend(sessions.holders_of(&self.tops));
+        if !self.due.is_empty() && self.holders.len() < nodes {
+            let mut due = self.tops.clone();
+            due.extend(&self.due);
+            if sessions.holders_of(&due).count() >= nodes {
                 return Err(SyncError::Postdated);
             }
         }
-        delivery.keepers.retain(|keeper| self.access.is_keeper(keeper));
-        let Delivery { tops, holders, keepers, .. } = delivery;
-        let is_kept = keepers.is_empty() || !keepers.is_disjoint(holders);
-        Ok(tops.is_empty() || nodes == 0 || (holders.len() >= nodes && is_kept))
+        self.keepers.retain(|keeper| log.access().is_keeper(keeper));
+        let is_kept = self.keepers.is_empty() || !self.keepers.is_disjoint(&self.holders);
+        Ok(self.tops.is_empty() || nodes == 0 || (self.holders.len() >= nodes && is_kept))
     }
+}
 
-    fn check_deliverable(&self) -> Result<(), SyncError> {
-        match self.role_problem() {
-            _ if self.failed => Err(SyncError::Unwritten),
-            Some(Warning::Expelled) => Err(SyncError::Expelled),
-            _ => Ok(()),
+/// Returns the number of the last due entry in each of these feeds that ends in postdated ones.
+fn due_tops<B: Base>(
+    wall: Wall,
+    log: &SpaceLog<B>,
+    synced: &Synced,
+    tops: &BTreeMap<FeedId, u64>,
+) -> Result<BTreeMap<FeedId, u64>, B::Error> {
+    let mut due = BTreeMap::new();
+    for feed in tops.keys().copied() {
+        let tip = synced.rows()[&feed].tips().last();
+        let mut next = tip.map(|tip| EntryId { feed, number: tip.number, hash: tip.hash });
+        while let Some(id) = next
+            && let Some(header) = log.store().header(&id)?
+            && !header.time().is_due(wall)
+        {
+            due.insert(feed, id.number - 1);
+            next = header.parent();
         }
     }
-
-    fn is_cut_off(&self, known: &FeedRecord) -> bool {
-        self.access.standing(known.id(), known.authority()) != FeedStatus::Open
-    }
-
-    fn holders_of(&self, tops: &BTreeMap<FeedId, u64>) -> impl Iterator<Item = PublicKey> {
-        self.sessions.iter().filter_map(move |(peer, session)| {
-            tops.iter().all(|(feed, top)| session.holds(feed, *top)).then_some(*peer)
-        })
-    }
-
-    /// Returns this node's key, and its owner's key.
-    pub(super) fn own_keys(&self) -> [Option<PublicKey>; 2] {
-        let owner = self.owner.as_ref().map(|owner| owner.key.public());
-        [Some(self.own.key.public()), owner.or(self.borrowed.map(|(last, _)| last.feed.author))]
-    }
-
-    pub(super) fn signs_for(&self, feed: &FeedId) -> bool {
-        self.own_keys().contains(&Some(feed.author))
-    }
-
-    /// Returns the highest synced number of each feed that this node's keys signed.
-    pub(super) fn own_tops(&self) -> BTreeMap<FeedId, u64> {
-        let rows = self.own_keys().into_iter().flatten().flat_map(|author| {
-            let first = FeedId { author, incarnation: 0 };
-            self.rows.range(first..=FeedId { author, incarnation: u64::MAX })
-        });
-        rows.map(|(feed, row)| (*feed, row.top())).collect()
-    }
+    Ok(due)
 }

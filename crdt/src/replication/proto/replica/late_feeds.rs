@@ -5,13 +5,13 @@
 //! exactly once. A peer of an earlier release lacks them until it is upgraded. It still gets the
 //! entries that cite them, since it is shown that it need not wait.
 
-use super::{Config, Replica};
+use super::Config;
 use crate::log::proto::{
     access::{Incarnations, MAX_INCARNATIONS},
     entry::Header,
     feed::Tip,
     map::Feeds as _,
-    rows::{Base, Rows},
+    rows::Rows,
     store::{EntryStore, Walker},
 };
 
@@ -40,12 +40,4 @@ pub(super) fn credentials<R: Rows>(
         }
     }
     Ok(all)
-}
-
-impl<B: Base> Replica<B> {
-    /// Whether an author has more than 1,024 feeds. Peers of earlier releases refuse the further
-    /// ones until they are upgraded.
-    pub const fn has_late_feeds(&self) -> bool {
-        self.incarnations.has_late()
-    }
 }

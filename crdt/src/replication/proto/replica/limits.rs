@@ -1,19 +1,19 @@
 //! The limits that a space uses up over its life. Each warns from three quarters on, and refuses
 //! local writes once it is reached.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
-use aether_core::{PublicKey, Time};
+use aether_core::PublicKey;
 
-use super::{Replica, Warning};
+use super::{Warning, role::OwnRole, signers::Signers, space_log::SpaceLog};
 use crate::log::proto::{
     access::{MAX_NAMED, MAX_OPERATIONS},
     entry::{Collection, MAX_OVER},
     rows::Base,
 };
 
-/// How long a document's warning lasts after its last edit.
-const DOCUMENT_WARNING_TTL: Duration = Duration::from_secs(24 * 3600);
+/// The bytes of entries that a keeper holds for one space, unless it is told otherwise.
+pub const DEFAULT_KEEPER_QUOTA: u64 = 1 << 30;
 /// Maximum number of members that are warned of at a time.
 const MAX_MEMBERS_WARNED: usize = 4;
 
@@ -107,32 +107,51 @@ impl fmt::Display for Usage {
     }
 }
 
-impl<B: Base> Replica<B> {
-    /// Warns of a document that is near a limit. The replica doesn't read documents itself.
-    pub fn report_usage(&mut self, now: Time, usage: Usage) {
-        self.warn_until(now + DOCUMENT_WARNING_TTL, now, Warning::NearLimit(usage));
+/// The limit on the entries that this node holds for others.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct KeeperQuota {
+    bytes: Option<u64>,
+    /// Whether the quota applies whatever role this node has.
+    always_applies: bool,
+}
+
+impl KeeperQuota {
+    pub(super) const fn set(&mut self, bytes: u64) {
+        self.bytes = Some(bytes);
     }
 
-    /// Returns a warning for each limit of the space that is near. Linear in the members.
-    pub(super) fn limit_warnings(&self) -> Vec<Warning> {
-        let near =
-            |(limit, used, max): (Limit, usize, usize)| Usage::near(limit, used as u64, max as u64);
-        let signers = self.owner.iter().chain([&self.own]);
-        let own = signers.map(|signer| self.incarnations.most_of(signer.key.public())).max();
-        let of_space = [
-            (Limit::Feeds, self.store.catalog().feeds().len(), self.config.max_feeds),
-            (Limit::OwnFeeds, own.unwrap_or(0), self.incarnations.limit()),
-            (Limit::AccessOperations, self.access.len(), for_discards(MAX_OPERATIONS)),
-            (Limit::AccessReferences, self.access.references(), for_discards(MAX_NAMED)),
-        ];
-        let of_members = self.access.readmitted();
-        let of_members = of_members.map(|(member, used)| (Limit::Removals(member), used, MAX_OVER));
-        let of_members = of_members.filter_map(near).take(MAX_MEMBERS_WARNED);
-        let kept =
-            self.quota().and_then(|max| Usage::near(Limit::KeeperQuota, self.store.size(), max));
-        let all = of_space.into_iter().filter_map(near).chain(of_members).chain(kept);
-        all.map(Warning::NearLimit).collect()
+    pub(super) const fn apply_always(&mut self) {
+        self.always_applies = true;
     }
+
+    /// Returns the quota in bytes, if it applies.
+    pub(super) fn get<B: Base>(&self, log: &SpaceLog<B>, role: &OwnRole) -> Option<u64> {
+        let applies = log.genesis().is_private() && (self.always_applies || role.is_keeper(log));
+        applies.then(|| self.bytes.unwrap_or(DEFAULT_KEEPER_QUOTA))
+    }
+}
+
+/// Returns a warning for each limit of the space that is near. Linear in the members.
+pub(super) fn warnings<B: Base>(
+    log: &SpaceLog<B>,
+    signers: &Signers,
+    quota: Option<u64>,
+) -> Vec<Warning> {
+    let near =
+        |(limit, used, max): (Limit, usize, usize)| Usage::near(limit, used as u64, max as u64);
+    let own = signers.keys().map(|key| log.incarnations().most_of(key)).max();
+    let of_space = [
+        (Limit::Feeds, log.store().catalog().feeds().len(), log.max_feeds()),
+        (Limit::OwnFeeds, own.unwrap_or(0), log.incarnations().limit()),
+        (Limit::AccessOperations, log.access().len(), for_discards(MAX_OPERATIONS)),
+        (Limit::AccessReferences, log.access().references(), for_discards(MAX_NAMED)),
+    ];
+    let of_members = log.access().readmitted();
+    let of_members = of_members.map(|(member, used)| (Limit::Removals(member), used, MAX_OVER));
+    let of_members = of_members.filter_map(near).take(MAX_MEMBERS_WARNED);
+    let kept = quota.and_then(|max| Usage::near(Limit::KeeperQuota, log.store().size(), max));
+    let all = of_space.into_iter().filter_map(near).chain(of_members).chain(kept);
+    all.map(Warning::NearLimit).collect()
 }
 
 /// Discards must leave half of a limit to grants and removals.

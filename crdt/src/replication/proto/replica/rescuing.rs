@@ -14,14 +14,14 @@ use std::{
 
 use aether_core::Time;
 
-use super::Replica;
+use super::{space_log::SpaceLog, writer::Writer};
 use crate::log::proto::{
     change::ChangeHash,
     directory,
     entry::Collection,
     id::{FeedId, Position},
     rows::Base,
-    store::LosingBranch,
+    store::{LosingBranch, has_built_on},
 };
 
 /// Maximum number of rescue feeds for one forked feed. Other writers can call for more.
@@ -42,80 +42,80 @@ struct Rescue {
     at: Position,
 }
 
-impl<B: Base> Replica<B> {
-    fn own_losing_branches(&self) -> impl Iterator<Item = LosingBranch> {
-        let own = self.store.catalog().of(&self.own.key.public());
-        own.filter_map(|feed| self.store.losing_branch(feed))
-    }
-
-    pub(super) fn schedule_rescue(&mut self) {
-        let has_forked = self.own_losing_branches().next().is_some();
-        self.rescues.is_due = has_forked && self.expulsion.is_none();
+impl Rescues {
+    pub(super) fn schedule<B: Base>(&mut self, writer: &Writer<'_, B>) {
+        self.is_due = !own_losing_branches(writer).is_empty() && !writer.role.is_expelled();
     }
 
     /// Returns when [`rescue`](Self::rescue) has work. It waits for rebuilds, before which an open
     /// document would show both forms of a change.
-    pub(super) fn rescue_due(&self) -> Option<Time> {
-        (self.rescues.is_due && self.store.stale().is_empty()).then_some(Time::ZERO)
+    pub(super) fn due<B: Base>(&self, log: &SpaceLog<B>) -> Option<Time> {
+        (self.is_due && log.store().stale().is_empty()).then_some(Time::ZERO)
     }
 
     /// Writes the lost changes that haven't been written again yet.
-    pub(super) fn rescue(&mut self, now: Time) -> Result<(), B::Error> {
-        if self.rescue_due().is_none() {
+    pub(super) fn rescue<B: Base>(&mut self, writer: &mut Writer<'_, B>) -> Result<(), B::Error> {
+        if self.due(writer.log).is_none() {
             return Ok(());
         }
-        let mut earlier = mem::take(&mut self.rescues).done;
-        for branch in self.own_losing_branches().collect::<Vec<_>>() {
+        let mut earlier = mem::take(self).done;
+        for branch in own_losing_branches(writer) {
             let mut rescue = match earlier.iter().position(|rescue| rescue.branch == branch) {
                 Some(index) => earlier.swap_remove(index),
                 None => {
-                    let documents = self.store.documents_on(&branch)?;
+                    let documents =
+                        branch.documents(writer.store().rows(), writer.store().catalog())?;
                     let lost = documents.into_iter().map(|document| (document, None)).collect();
                     Rescue { branch, lost, at: Position::ZERO }
                 }
             };
             for (document, lost) in &mut rescue.lost {
                 if let Some(lost) = lost
-                    && !self.store.has_built_on(*document, lost, rescue.at)?
+                    && !has_built_on(writer.store().rows(), *document, lost, rescue.at)?
                 {
                     continue;
                 }
-                *lost = self.rescue_document(now, *document, &branch)?;
+                *lost = rescue_document(writer, *document, &branch)?;
             }
-            rescue.at = self.store.last();
-            self.rescues.done.push(rescue);
+            rescue.at = writer.store().last();
+            self.done.push(rescue);
         }
         Ok(())
     }
+}
 
-    /// Returns the document's lost changes, or `None` if it has to be tried again.
-    fn rescue_document(
-        &mut self,
-        now: Time,
-        document: Collection,
-        branch: &LosingBranch,
-    ) -> Result<Option<BTreeSet<ChangeHash>>, B::Error> {
-        if directory::is_deleted(self.store.rows(), &document)? {
+fn own_losing_branches<B: Base>(writer: &Writer<'_, B>) -> Vec<LosingBranch> {
+    let catalog = writer.store().catalog();
+    catalog.of(&writer.signers.me()).filter_map(|feed| LosingBranch::of(catalog, feed)).collect()
+}
+
+/// Returns the document's lost changes, or `None` if it has to be tried again.
+fn rescue_document<B: Base>(
+    writer: &mut Writer<'_, B>,
+    document: Collection,
+    branch: &LosingBranch,
+) -> Result<Option<BTreeSet<ChangeHash>>, B::Error> {
+    let store = writer.store();
+    if directory::is_deleted(store.rows(), &document)? {
+        return Ok(None);
+    }
+    let lost = branch.lost(store.rows(), store.catalog(), &writer.log.space(), document)?;
+    for run in lost.ops.chunk_by(|(one, _), (other, _)| one == other) {
+        let (feed, _) = run[0];
+        let ops = run.iter().map(|(_, op)| (document, op.clone())).collect();
+        if can_rescue_in(writer.log, &feed, branch)
+            && writer.write_aside(feed, writer.wall, ops)?.is_none()
+        {
             return Ok(None);
         }
-        let lost = self.store.lost(&self.space, document, branch)?;
-        for run in lost.ops.chunk_by(|(one, _), (other, _)| one == other) {
-            let (feed, _) = run[0];
-            let ops = run.iter().map(|(_, op)| (document, op.clone())).collect();
-            if self.can_rescue_in(&feed, branch)
-                && self.write_aside(now, feed, self.wall(now), ops)?.is_none()
-            {
-                return Ok(None);
-            }
-        }
-        Ok(Some(lost.changes))
     }
+    Ok(Some(lost.changes))
+}
 
-    fn can_rescue_in(&self, feed: &FeedId, branch: &LosingBranch) -> bool {
-        if let Some(known) = self.store.known(feed) {
-            return known.feed().evidence().is_none();
-        }
-        let own = self.store.catalog().of(&feed.author);
-        own.filter(|feed| branch.may_rescue_in(feed)).count() <= MAX_FEEDS
+fn can_rescue_in<B: Base>(log: &SpaceLog<B>, feed: &FeedId, branch: &LosingBranch) -> bool {
+    if let Some(known) = log.store().known(feed) {
+        return known.feed().evidence().is_none();
     }
+    let own = log.store().catalog().of(&feed.author);
+    own.filter(|feed| branch.may_rescue_in(feed)).count() <= MAX_FEEDS
 }

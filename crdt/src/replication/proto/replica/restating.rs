@@ -4,81 +4,112 @@ use std::time::Duration;
 
 use aether_core::Time;
 
-use super::{Replica, discarding::BUDGET, ends_with};
-use crate::log::proto::{entry::Collection, id::EntryId, rows::Base, space::Role};
+use super::{
+    WriteError,
+    space_log::{BUDGET, SpaceLog},
+    writer::{Abort, Ops, Writer, refused},
+};
+use crate::log::proto::{id::EntryId, rows::Base, space::Role};
 
 /// The pause after an owner's node has failed to write a withdrawal.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-impl<B: Base> Replica<B> {
-    /// Restates the values of these entries that are still live. It is answered like a write.
-    #[cfg(any(feature = "net", test))]
-    pub(crate) fn restate(&mut self, now: Time, token: u64, entries: &[EntryId]) {
-        self.transact(now, token, |replica| {
-            let mut last = None;
-            for id in entries {
-                let own = replica.own_feed(now);
-                // Older releases refuse a late feed, so they would drop the values without a copy.
-                if replica.own_authority(own).is_ok_and(|by| replica.incarnations.is_late(own, by))
-                {
-                    break;
-                }
-                for draft in replica.store.restatement(id, &own)? {
-                    match replica.draft(now, draft, &[id.feed])? {
-                        Ok(written) => last = Some(written),
-                        Err(why) => return Ok(Err(why)),
-                    }
-                }
-            }
-            Ok(Ok(last))
-        });
+/// Restates the values of these entries that are still live. Returns the last entry written.
+#[cfg(any(feature = "net", test))]
+pub(super) fn restate<B: Base>(
+    writer: &mut Writer<'_, B>,
+    entries: &[EntryId],
+) -> Result<Option<EntryId>, Abort<B::Error>> {
+    let mut last = None;
+    for id in entries {
+        let own = writer.own_feed();
+        // Older releases refuse a late feed, so they would drop the values without a copy.
+        if writer.authority_of(own).is_ok_and(|by| writer.log.incarnations().is_late(own, by)) {
+            break;
+        }
+        for draft in writer.store().restatement(id, &own)? {
+            last = Some(writer.write(draft, &[id.feed])?);
+        }
     }
+    Ok(last)
+}
 
+/// A replica's progress with withdrawing restated values.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Withdrawals {
+    /// When a withdrawal that was refused is tried again.
+    retry: Option<Time>,
+    /// The last entry of the feed that withdraws.
+    last: Option<EntryId>,
+}
+
+impl Withdrawals {
     /// Returns when [`withdraw_some`](Self::withdraw_some) has work.
-    pub(super) fn withdrawal_due(&self) -> Option<Time> {
-        self.store.has_entries_to_check().then_some(self.next_withdrawal)
+    pub(super) fn due<B: Base>(&self, log: &SpaceLog<B>) -> Option<Time> {
+        log.store().has_entries_to_check().then_some(self.retry.unwrap_or(Time::ZERO))
     }
 
     /// Checks a batch of entries, and removes the restated values that yield to them. Returns
     /// `false` if a removal can't be written, and has to be tried again.
-    pub(super) fn withdraw_some(&mut self, now: Time) -> Result<bool, B::Error> {
-        self.next_withdrawal = Time::ZERO;
+    pub(super) fn withdraw_some<B: Base>(
+        &mut self,
+        writer: &mut Writer<'_, B>,
+    ) -> Result<bool, B::Error> {
+        self.retry = None;
         // No node keeps the key that owns a person's space, so its admins stand in.
-        let checks_all =
-            self.owns() || (self.genesis.is_private() && self.role() == Some(Role::Admin));
+        let stands_in = writer.log.genesis().is_private()
+            && writer.role.get(writer.log, writer.signers) == Some(Role::Admin);
+        let checks_all = writer.signers.owns() || stands_in;
         let mut visited = 0;
-        while visited < BUDGET && self.store.has_entries_to_check() {
+        while visited < BUDGET && writer.store().has_entries_to_check() {
             visited += 1;
-            let before = self.store.checked();
-            let Some(entry) = self.store.check_next(checks_all)? else { continue };
+            let mut restated = writer.store_mut().restated_mut();
+            let before = restated.checked();
+            let Some(entry) = restated.check_next(checks_all)? else { continue };
             visited += entry.plain().ops().count();
-            let ops = self.store.withdrawals(&entry)?;
+            let ops = restated.withdrawals(&entry)?;
             let is_done =
-                ops.is_empty() || (self.expulsion.is_none() && self.withdraw(now, ops)?);
+                ops.is_empty() || (!writer.role.is_expelled() && self.withdraw(writer, ops)?);
             // Any other node that can't write leaves this to the owner's.
             if !is_done && checks_all {
-                self.store.check_after(before)?;
-                self.next_withdrawal = now + RETRY_INTERVAL;
+                writer.store_mut().restated_mut().check_after(before)?;
+                self.retry = Some(writer.now + RETRY_INTERVAL);
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
+    /// Checks all entries before a discard, since a removal may be all that tells that a restated
+    /// value is outdated.
+    pub(super) fn finish<B: Base>(
+        &mut self,
+        writer: &mut Writer<'_, B>,
+    ) -> Result<(), Abort<B::Error>> {
+        while writer.store().has_entries_to_check() {
+            if !self.withdraw_some(writer)? {
+                let may_write = writer.access().role_of(&writer.signers.me()) >= Some(Role::Writer);
+                return Err(refused(if may_write {
+                    WriteError::Feeds
+                } else {
+                    WriteError::NotGranted
+                }));
+            }
+        }
+        Ok(())
+    }
+
     /// Writes removals to a feed of their own, since in the local feed they would also remove its
     /// values. That feed ends when the replica is closed. Returns whether they were admitted.
-    pub(super) fn withdraw(
+    pub(super) fn withdraw<B: Base>(
         &mut self,
-        now: Time,
-        ops: Vec<(Collection, Vec<u8>)>,
+        writer: &mut Writer<'_, B>,
+        ops: Ops,
     ) -> Result<bool, B::Error> {
-        let goes_on = |last: &EntryId| {
-            self.store.known(&last.feed).is_some_and(|known| ends_with(known.feed(), last))
-        };
-        let feed = self.last_withdrawal.filter(goes_on).map(|last| last.feed);
-        let feed = feed.unwrap_or_else(|| self.new_feed_id(now, self.own.key.public()));
-        let last = self.write_aside(now, feed, self.wall(now), ops)?;
-        self.last_withdrawal = last.or(self.last_withdrawal);
+        let feed = self.last.filter(|last| writer.log.ends_with(last)).map(|last| last.feed);
+        let feed = feed.unwrap_or_else(|| writer.side_feed());
+        let last = writer.write_aside(feed, writer.wall, ops)?;
+        self.last = last.or(self.last);
         Ok(last.is_some())
     }
 }

@@ -1,4 +1,4 @@
-//! Sync sessions, one per peer. See rules 3 to 6 of the [module](super).
+//! A sync session with one peer. See rules 3 to 6 of the [module](super).
 
 mod gaps;
 mod progress;
@@ -14,18 +14,21 @@ use std::{
 use aether_core::{Hash, PublicKey, Time};
 use minicbor::bytes::{ByteArray, ByteVec};
 
-pub(super) use self::receiving::BranchLimiter;
 use self::{
     progress::Progress,
     sending::{PushCursor, SendState},
 };
 use super::{
-    Replica,
-    ingest::IngestError,
-    types::{Fault, Output},
+    commits::Synced,
+    outbox::Outbox,
+    random::Random,
+    role::OwnRole,
+    signers::Signers,
+    space_log::SpaceLog,
+    types::{Fault, IngestError},
 };
 use crate::{
-    log::proto::{id::FeedId, map::Feeds as _, rows::Base, time::Wall},
+    log::proto::{id::FeedId, rows::Base, time::Wall},
     replication::proto::sync::{
         MAX_ROWS, Message, ReceiveWindow, Row, RowBuffer, read_rows, write_rows,
     },
@@ -48,6 +51,62 @@ const MAX_DEFERRALS: u8 = 8;
 /// A peer and a session number. An entry is acknowledged only in the session that carried it.
 pub(super) type SessionId = (PublicKey, u64);
 
+/// The parts of a replica that a session reads, and where it puts its messages.
+pub(super) struct Context<'a, B: Base> {
+    pub(super) now: Time,
+    pub(super) wall: Wall,
+    pub(super) log: &'a SpaceLog<B>,
+    pub(super) signers: &'a Signers,
+    pub(super) role: &'a OwnRole,
+    pub(super) synced: &'a Synced,
+    pub(super) random: &'a mut Random,
+    pub(super) outbox: &'a mut Outbox,
+}
+
+impl<B: Base> Context<'_, B> {
+    /// Returns a time for a hello that announces what peers may not have yet.
+    pub(super) fn next_announcement(&mut self) -> Time {
+        self.now + ANNOUNCE_DELAY + self.random.jitter(ANNOUNCE_DELAY)
+    }
+
+    /// Returns a time for a hello that has no such occasion.
+    pub(super) fn next_idle_hello(&mut self) -> Time {
+        self.now + IDLE_INTERVAL + self.random.jitter(IDLE_INTERVAL / 2)
+    }
+
+    fn hello(&self, asks: bool) -> Message {
+        let digest = ByteArray::from(*self.synced.digest().as_bytes());
+        let feeds = u32::try_from(self.synced.rows().len()).unwrap_or(u32::MAX);
+        Message::Hello { version: VERSION, asks, digest, feeds }
+    }
+}
+
+/// The rows that a peer has sent in a comparison.
+#[derive(Debug)]
+pub(super) struct PeerRows {
+    pub(super) rows: BTreeMap<FeedId, Row>,
+    /// Whether the peer has left out the rows that equal ours.
+    omits_equal: bool,
+    /// The time of a hello that this comparison doesn't replace, or [`Time::MAX`].
+    pending_hello: Time,
+}
+
+impl PeerRows {
+    /// Whether this replica has synced all of it, and the peer knows which payloads the owners
+    /// have discarded.
+    pub(super) fn are_covered<B: Base>(
+        &self,
+        log: &SpaceLog<B>,
+        synced: &Synced,
+    ) -> Result<bool, B::Error> {
+        let mut owners =
+            synced.rows().iter().filter(|(feed, _)| log.genesis().is_owner(&feed.author));
+        let knows =
+            owners.all(|(feed, row)| self.rows.get(feed).map_or(self.omits_equal, |it| it == row));
+        Ok(knows && synced.covers(log.store(), self.rows.values())?)
+    }
+}
+
 /// The reply expected from a peer. Both sides may have a request outstanding at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaiting {
@@ -61,6 +120,7 @@ enum Awaiting {
 /// A session with one peer.
 #[derive(Clone, Debug)]
 pub(super) struct Session {
+    peer: PublicKey,
     /// The session's number, unique within the replica.
     number: u64,
     receiving: ReceiveWindow,
@@ -75,7 +135,7 @@ pub(super) struct Session {
     /// The time at which the session closes if the peer hasn't replied.
     reply_deadline: Time,
     /// The time of the next hello, or [`Time::MAX`] while the session rests.
-    pub(super) due: Time,
+    due: Time,
     /// Number of times that hello was deferred.
     deferrals: u8,
     sending: SendState,
@@ -85,10 +145,10 @@ pub(super) struct Session {
     may_read: bool,
     /// The peer's wall clock and when it was reported, if the peer rejected an entry as too early.
     /// Cleared at each comparison, since the clock may have been corrected.
-    pub(super) clock: Option<(Time, Wall)>,
+    clock: Option<(Time, Wall)>,
     /// The earliest time at which the peer may be told again that an entry's timestamp is too far
     /// ahead.
-    pub(super) next_clock_report: Time,
+    next_clock_report: Time,
 }
 
 /// What a replica knows of its session with a peer.
@@ -115,8 +175,9 @@ pub struct SyncPeer {
 }
 
 impl Session {
-    fn new(now: Time, number: u64, may_read: bool) -> Self {
+    pub(super) fn new(now: Time, (peer, number): SessionId, may_read: bool) -> Self {
         Self {
+            peer,
             number,
             may_read,
             receiving: ReceiveWindow::default(),
@@ -136,6 +197,27 @@ impl Session {
         }
     }
 
+    pub(super) const fn id(&self) -> SessionId {
+        (self.peer, self.number)
+    }
+
+    pub(super) const fn may_read(&self) -> bool {
+        self.may_read
+    }
+
+    pub(super) fn status(&self, synced: &Synced) -> SyncPeer {
+        SyncPeer {
+            key: self.peer,
+            is_denied: self.progress.denials_received > 0,
+            comparisons: self.progress.comparisons,
+            may_read: self.may_read,
+            unacknowledged: self.sending.unacked.len(),
+            awaits_reply: self.awaits_reply(),
+            has_rejected_early: self.clock.is_some(),
+            is_ahead: self.progress.gaps.is_peer_ahead(|feed| synced.top(feed)),
+        }
+    }
+
     /// Sets whether the peer may read the space.
     pub(super) fn admit(&mut self, may_read: bool) {
         if may_read && !self.may_read {
@@ -149,16 +231,9 @@ impl Session {
         self.may_read = may_read;
     }
 
-    /// Records that the peer has the local feed up to here, so that later entries are pushed.
-    fn push_from(&mut self, own: PushCursor) {
-        if self.may_read {
-            self.sending.own = Some(own);
-        }
-    }
-
-    /// Whether the peer has confirmed the local feed up to this number.
-    pub(super) const fn has_confirmed(&self, number: u64) -> bool {
-        number <= self.sending.confirmed
+    /// Brings the next hello forward to this time.
+    pub(super) fn compare_by(&mut self, due: Time) {
+        self.due = self.due.min(due);
     }
 
     /// Returns the session's next timeout.
@@ -176,318 +251,209 @@ impl Session {
         let idle = self.sending.walkers.is_empty() && self.sending.unacked.is_empty();
         !idle || self.receiving.open() > 0
     }
-}
 
-impl<B: Base> Replica<B> {
-    /// Returns the state of each session.
-    pub fn sync_peers(&self) -> impl Iterator<Item = SyncPeer> {
-        self.sessions.iter().map(|(key, session)| SyncPeer {
-            key: *key,
-            is_denied: session.progress.denials_received > 0,
-            comparisons: session.progress.comparisons,
-            may_read: session.may_read,
-            unacknowledged: session.sending.unacked.len(),
-            awaits_reply: session.awaits_reply(),
-            has_rejected_early: session.clock.is_some(),
-            is_ahead: session
-                .progress
-                .gaps
-                .is_peer_ahead(|feed| self.rows.get(feed).map_or(0, Row::top)),
-        })
-    }
-
-    pub(super) fn on_connected(&mut self, now: Time, peer: PublicKey, opens: bool) {
-        let has_capacity = self.sessions.len() < self.config.max_sessions;
-        if !has_capacity && !self.sessions.contains_key(&peer) {
-            self.outputs.push_back(Output::Close { peer, fault: None });
-            return;
+    /// Handles the timeout, if it is due. Returns `false` if the session has ended.
+    pub(super) fn tick<B: Base>(&mut self, cx: &mut Context<'_, B>) -> bool {
+        if self.deadline() > cx.now {
+            return true;
         }
-        self.session_count += 1;
-        let may_read = self.may_read(&peer);
-        self.sessions.insert(peer, Session::new(now, self.session_count, may_read));
-        if opens {
-            self.send_hello(now, peer);
+        if self.awaits_reply() {
+            cx.outbox.close(self.peer, None);
+            return false;
         }
+        if self.is_busy() && self.deferrals < MAX_DEFERRALS {
+            // Entries in flight would appear to be missing, and be sent twice.
+            self.deferrals += 1;
+            self.due = cx.now + ANNOUNCE_DELAY;
+        } else {
+            self.send_hello(cx);
+        }
+        true
     }
 
     /// Sends a hello that requests one in return.
-    fn send_hello(&mut self, now: Time, peer: PublicKey) {
-        let message = self.hello_message(true);
-        let (due, digest) = (self.next_idle_hello(now), self.digest());
-        let own = self.own_tip();
-        let Some(session) = self.sessions.get_mut(&peer) else { return };
-        session.awaiting = Awaiting::Hello(digest, own);
-        session.deferrals = 0;
-        (session.due, session.reply_deadline) = (due, now + REPLY_TIMEOUT);
-        self.outputs.push_back(Output::Send { to: peer, message });
+    pub(super) fn send_hello<B: Base>(&mut self, cx: &mut Context<'_, B>) {
+        self.awaiting = Awaiting::Hello(cx.synced.digest(), PushCursor::synced(cx));
+        self.deferrals = 0;
+        self.due = cx.next_idle_hello();
+        self.reply_deadline = cx.now + REPLY_TIMEOUT;
+        cx.outbox.send(self.peer, cx.hello(true));
     }
 
-    fn next_idle_hello(&mut self, now: Time) -> Time {
-        now + IDLE_INTERVAL + self.jitter(IDLE_INTERVAL / 2)
-    }
-
-    fn hello_message(&mut self, asks: bool) -> Message {
-        let digest = ByteArray::from(*self.digest().as_bytes());
-        let feeds = u32::try_from(self.rows.len()).unwrap_or(u32::MAX);
-        Message::Hello { version: VERSION, asks, digest, feeds }
-    }
-
-    /// Schedules a hello to announce other authors' entries, which peers may not have yet.
-    pub(super) fn schedule_announce(&mut self, now: Time) {
-        let due = now + ANNOUNCE_DELAY + self.jitter(ANNOUNCE_DELAY);
-        for session in self.sessions.values_mut() {
-            session.due = session.due.min(due);
-        }
-    }
-
-    /// Handles a session's timeout, if it is due.
-    pub(super) fn tick(&mut self, now: Time, peer: PublicKey) {
-        let Some(session) = self.sessions.get_mut(&peer) else { return };
-        if session.deadline() > now {
-            return;
-        }
-        if session.awaits_reply() {
-            self.sessions.remove(&peer);
-            self.outputs.push_back(Output::Close { peer, fault: None });
-        } else if session.is_busy() && session.deferrals < MAX_DEFERRALS {
-            // Entries in flight would appear to be missing, and be sent twice.
-            session.deferrals += 1;
-            session.due = now + ANNOUNCE_DELAY;
-        } else {
-            self.send_hello(now, peer);
-        }
-    }
-
-    pub(super) fn on_message(
+    pub(super) fn on_hello<B: Base>(
         &mut self,
-        now: Time,
-        from: PublicKey,
-        bytes: &[u8],
-    ) -> Result<(), IngestError<B::Error>> {
-        let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
-        let Some(message) = Message::decode(bytes).map_err(|_| Fault::Malformed)? else {
-            return self.on_notice(from, bytes);
-        };
-        if matches!(message, Message::Entry { .. } | Message::Ack { .. }) {
-            // On a slow link, the hello or its answer waits behind entries.
-            session.reply_deadline = now + REPLY_TIMEOUT;
-        }
-        match message {
-            Message::Hello { version, asks, digest, .. } => {
-                session.progress.version = Some(version);
-                let theirs = Hash::from_bytes(digest.into());
-                self.on_hello(now, from, asks, theirs)?;
-                self.note_hello(from, asks, theirs);
-                if self.digest() == theirs {
-                    self.queue_spares(from).map_err(IngestError::Rows)?;
-                }
-                Ok(())
-            }
-            Message::Rows { differing, last, rows } => {
-                self.on_rows(now, from, differing, last, &rows)
-            }
-            Message::Entry { n, header, payload } => {
-                self.on_entry(now, from, n, &header, payload.into())
-            }
-            Message::Ack { upto, not } => self.on_ack(now, from, upto, &not),
-            Message::Evidence { first, second } => self.on_evidence(&first, &second),
-            Message::Ask { entry, floor } => {
-                self.on_ask(now, from, &entry.into(), floor).map_err(IngestError::Rows)
-            }
-            Message::Credential { header } => self.on_credential(&header),
-            Message::Early { clock } => {
-                self.on_early(now, from, Wall::from_millis(clock));
-                Ok(())
-            }
-        }
-    }
-
-    fn on_hello(
-        &mut self,
-        now: Time,
-        from: PublicKey,
+        cx: &mut Context<'_, B>,
+        version: u8,
         asks: bool,
         theirs: Hash,
     ) -> Result<(), IngestError<B::Error>> {
-        let is_equal = self.digest() == theirs;
-        let (due, own) = (self.next_idle_hello(now), self.own_tip());
-        let greeting = asks.then(|| self.hello_message(false));
+        self.progress.version = Some(version);
+        let is_equal = cx.synced.digest() == theirs;
+        let (due, own) = (cx.next_idle_hello(), PushCursor::synced(cx));
         if is_equal {
-            self.on_caught_up(now);
-        }
-        let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
-        if is_equal {
-            session.due = due;
-            session.sending.confirmed = session.sending.confirmed.max(own.tip.number);
-            if session.sending.walkers.is_empty() {
-                session.push_from(own);
+            self.due = due;
+            self.sending.confirmed = self.sending.confirmed.max(own.tip.number);
+            if self.sending.walkers.is_empty() {
+                self.push_from(own);
             }
         }
-        if let Some(message) = greeting {
-            if session.awaits_diff {
-                // One comparison at a time.
-                return Err(Fault::Unasked.into());
-            }
-            session.awaits_diff = !is_equal;
-            session.advertised = Some(own);
-            session.due = due;
-            session.reply_deadline = now + REPLY_TIMEOUT;
-            self.outputs.push_back(Output::Send { to: from, message });
-            if !is_equal {
-                let rows =
-                    if session.may_read { self.rows.values().cloned().collect() } else { vec![] };
-                self.send_rows(from, false, &rows);
-            }
-            return Ok(());
+        if asks {
+            self.answer_hello(cx, is_equal)?;
+            self.due = due;
+        } else {
+            self.on_answer(cx, theirs)?;
         }
-        let Awaiting::Hello(advertised, tip) = session.awaiting else {
-            return Err(Fault::Unasked.into());
-        };
-        // The peer compared the digest that was sent, which may differ from the current one.
-        session.awaiting = if advertised == theirs { Awaiting::Nothing } else { Awaiting::Rows };
-        let is_sending = session.sending.own.is_some() || !session.sending.walkers.is_empty();
-        if advertised == theirs && !is_sending {
-            // No rows follow that would show what was written since the hello.
-            session.push_from(tip);
-            self.pump(now, from).map_err(IngestError::Rows)?;
+        self.note_hello(cx, asks, is_equal);
+        Ok(())
+    }
+
+    fn answer_hello<B: Base>(
+        &mut self,
+        cx: &mut Context<'_, B>,
+        is_equal: bool,
+    ) -> Result<(), Fault> {
+        if self.awaits_diff {
+            // One comparison at a time.
+            return Err(Fault::Unasked);
+        }
+        self.awaits_diff = !is_equal;
+        self.advertised = Some(PushCursor::synced(cx));
+        self.reply_deadline = cx.now + REPLY_TIMEOUT;
+        cx.outbox.send(self.peer, cx.hello(false));
+        if !is_equal {
+            let rows: Vec<Row> =
+                cx.synced.rows().values().filter(|_| self.may_read).cloned().collect();
+            self.send_rows(cx.outbox, false, &rows);
         }
         Ok(())
     }
 
-    fn send_rows(&mut self, to: PublicKey, differing: bool, rows: &[Row]) {
+    fn on_answer<B: Base>(
+        &mut self,
+        cx: &mut Context<'_, B>,
+        theirs: Hash,
+    ) -> Result<(), IngestError<B::Error>> {
+        let Awaiting::Hello(advertised, tip) = self.awaiting else {
+            return Err(Fault::Unasked.into());
+        };
+        // The peer compared the digest that was sent, which may differ from the current one.
+        self.awaiting = if advertised == theirs { Awaiting::Nothing } else { Awaiting::Rows };
+        let is_sending = self.sending.own.is_some() || !self.sending.walkers.is_empty();
+        if advertised == theirs && !is_sending {
+            // No rows follow that would show what was written since the hello.
+            self.push_from(tip);
+            self.pump(cx).map_err(IngestError::Rows)?;
+        }
+        Ok(())
+    }
+
+    fn send_rows(&self, outbox: &mut Outbox, differing: bool, rows: &[Row]) {
         let mut chunks = rows.chunks(MAX_ROWS).peekable();
         loop {
             let chunk = chunks.next().unwrap_or_default();
             let last = chunks.peek().is_none();
             let rows = ByteVec::from(write_rows(chunk));
-            let message = Message::Rows { differing, last, rows };
-            self.outputs.push_back(Output::Send { to, message });
+            outbox.send(self.peer, Message::Rows { differing, last, rows });
             if last {
                 return;
             }
         }
     }
 
-    fn on_rows(
+    /// Gathers the peer's rows. After the last, it answers them if the peer has sent all its rows,
+    /// and returns them to be [compared](Self::compare).
+    pub(super) fn on_rows<B: Base>(
         &mut self,
-        now: Time,
-        from: PublicKey,
+        cx: &mut Context<'_, B>,
         differing: bool,
         last: bool,
         rows: &[u8],
-    ) -> Result<(), IngestError<B::Error>> {
+    ) -> Result<Option<PeerRows>, Fault> {
         let rows = read_rows(rows).ok().flatten().ok_or(Fault::Malformed)?;
-        let max = self.config.max_feeds.saturating_mul(2);
-        let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
+        let max = cx.log.max_feeds().saturating_mul(2);
         let (is_owed, gathered) = match differing {
-            true => (session.awaits_diff, &mut session.differing),
-            false => (session.awaiting == Awaiting::Rows, &mut session.all_rows),
+            true => (self.awaits_diff, &mut self.differing),
+            false => (self.awaiting == Awaiting::Rows, &mut self.all_rows),
         };
         if !is_owed || !gathered.extend(rows, max) {
-            return Err(Fault::Unasked.into());
+            return Err(Fault::Unasked);
         }
-        session.reply_deadline = now + REPLY_TIMEOUT;
+        self.reply_deadline = cx.now + REPLY_TIMEOUT;
         if !last {
-            return Ok(());
+            return Ok(None);
         }
-        let theirs = gathered.take().into_iter().map(|row| (row.feed(), row));
-        let theirs: BTreeMap<FeedId, Row> = theirs.collect();
+        let rows = gathered.take().into_iter().map(|row| (row.feed(), row)).collect();
         // The peer answers the rows that it was sent. A change since then still needs its hello.
-        let is_outdated = session.awaits_diff && session.due <= now + ANNOUNCE_DELAY * 2;
-        let latest = if is_outdated { session.due } else { Time::MAX };
-        match differing {
-            true => session.awaits_diff = false,
-            false => session.awaiting = Awaiting::Nothing,
+        let is_outdated = self.awaits_diff && self.due <= cx.now + ANNOUNCE_DELAY * 2;
+        let pending_hello = if is_outdated { self.due } else { Time::MAX };
+        if differing {
+            self.awaits_diff = false;
+        } else {
+            self.awaiting = Awaiting::Nothing;
+            self.send_rows(cx.outbox, true, &self.differing(cx.synced.rows(), &rows));
         }
-        if !differing {
-            let ours = self.differing(&theirs, self.may_read(&from));
-            self.send_rows(from, true, &ours);
-        }
-        self.compare(now, from, &theirs, differing).map_err(IngestError::Rows)?;
-        self.queue_spares(from).map_err(IngestError::Rows)?;
-        self.note_rows(now, from, &theirs, differing).map_err(IngestError::Rows)?;
-        if let Some(session) = self.sessions.get_mut(&from) {
-            session.due = session.due.min(latest);
-        }
-        Ok(())
+        Ok(Some(PeerRows { rows, omits_equal: differing, pending_hello }))
     }
 
     /// Returns the rows that differ from a peer's full set, with empty rows for feeds that only the
     /// peer has. A peer without read access gets rows only for feeds that it mentioned itself.
-    fn differing(&self, theirs: &BTreeMap<FeedId, Row>, may_read: bool) -> Vec<Row> {
-        let ours = self.rows.keys().filter(|_| may_read);
-        let feeds: BTreeSet<&FeedId> = ours.chain(theirs.keys()).collect();
-        let row = |feed: &&FeedId| self.rows.get(feed).cloned().unwrap_or(Row::empty(**feed));
-        let all = feeds.iter().filter(|feed| self.rows.get(feed) != theirs.get(feed));
+    fn differing(&self, ours: &BTreeMap<FeedId, Row>, theirs: &BTreeMap<FeedId, Row>) -> Vec<Row> {
+        let shown = ours.keys().filter(|_| self.may_read);
+        let feeds: BTreeSet<&FeedId> = shown.chain(theirs.keys()).collect();
+        let row = |feed: &&FeedId| ours.get(feed).cloned().unwrap_or(Row::empty(**feed));
+        let all = feeds.iter().filter(|feed| ours.get(feed) != theirs.get(feed));
         all.map(row).collect()
     }
 
-    /// Starts sending the entries that a peer is missing. If `differing` is set, the peer omitted
-    /// the rows that equal ours.
-    fn compare(
+    /// Starts sending the entries that the peer is missing, and then these spares.
+    pub(super) fn compare<B: Base>(
         &mut self,
-        now: Time,
-        peer: PublicKey,
-        theirs: &BTreeMap<FeedId, Row>,
-        differing: bool,
+        cx: &mut Context<'_, B>,
+        theirs: &PeerRows,
+        spares: Vec<Hash>,
     ) -> Result<(), B::Error> {
-        let due = self.next_idle_hello(now);
-        let own = self.own.feed.and_then(|own| self.store.catalog().local(&own));
-        let may_read = self.may_read(&peer);
-        let mut sending = SendState::default();
-        let mut evidence = Vec::new();
+        self.due = cx.next_idle_hello();
+        self.clock = None;
+        self.find_missing(cx, theirs)?;
+        self.pump(cx)?;
+        self.queue_spares(cx, spares)?;
+        self.note_rows(cx, theirs)?;
+        self.compare_by(theirs.pending_hello);
+        Ok(())
+    }
+
+    /// Queues the entries that the peer is missing, and sends the evidence that it lacks.
+    fn find_missing<B: Base>(
+        &mut self,
+        cx: &mut Context<'_, B>,
+        &PeerRows { ref rows, omits_equal, .. }: &PeerRows,
+    ) -> Result<(), B::Error> {
         // The peer compared against the tip that we advertised, and more entries may have been
         // written since. If the peer's row differs, the loop below handles that.
-        let advertised = self.sessions.get(&peer).and_then(|session| session.advertised);
-        let advertised = advertised.filter(|_| differing).unwrap_or(self.own_tip());
-        sending.own = Some(advertised);
-        let named = self.own.feed.and_then(|own| theirs.get(&own));
-        let has = named.map_or(if differing { advertised.tip.number } else { 0 }, Row::top);
-        for (feed, row) in self.rows.iter().filter(|_| may_read) {
-            let (theirs, empty) = (theirs.get(feed), Row::empty(*feed));
-            if (differing && theirs.is_none()) || theirs == Some(row) {
+        let synced = PushCursor::synced(cx);
+        let advertised = self.advertised.filter(|_| omits_equal).unwrap_or(synced);
+        let named = cx.signers.feed().and_then(|own| rows.get(&own));
+        let has = named.map_or(if omits_equal { advertised.tip.number } else { 0 }, Row::top);
+        self.sending.confirmed = self.sending.confirmed.max(has);
+        self.sending.walkers.clear();
+        self.sending.own = self.may_read.then_some(advertised);
+        for (feed, row) in cx.synced.rows().iter().filter(|_| self.may_read) {
+            let (theirs, empty) = (rows.get(feed), Row::empty(*feed));
+            if (omits_equal && theirs.is_none()) || theirs == Some(row) {
                 continue;
             }
             let theirs = theirs.unwrap_or(&empty);
             if row.evidence().is_some() && row.evidence() != theirs.evidence() {
-                evidence.push(*feed);
+                self.send_evidence(cx, feed)?;
             }
-            if self.own.feed == Some(*feed) {
-                sending.own = None;
+            if cx.signers.feed() == Some(*feed) {
+                self.sending.own = None;
             }
             let is_forked = row.evidence().is_some() || theirs.evidence().is_some();
-            for walker in self.store.ways(feed, theirs.tips(), is_forked)? {
-                sending.advance(&self.store, walker, own)?;
+            for walker in cx.log.store().ways(feed, theirs.tips(), is_forked)? {
+                self.sending.advance(cx.log.store(), walker, synced.local)?;
             }
         }
-        for feed in self.outrun_by(theirs) {
-            self.retire_stale(feed);
-            sending.own = Some(self.own_tip());
-        }
-        for feed in evidence {
-            self.send_evidence(peer, &feed)?;
-        }
-        self.request_chains(peer, theirs)?;
-        if self.dropping.is_some() && self.has_all_of(theirs, differing)? {
-            self.on_caught_up(now);
-        }
-        let Some(session) = self.sessions.get_mut(&peer) else { return Ok(()) };
-        let SendState { walkers, own, .. } = sending;
-        (session.sending.walkers, session.sending.own) = (walkers, own.filter(|_| may_read));
-        session.clock = None;
-        session.sending.confirmed = session.sending.confirmed.max(has);
-        session.due = due;
-        self.pump(now, peer)
-    }
-
-    /// Returns the local feeds of which a peer has more entries than this node. Skips feeds that
-    /// were written since the replica was opened.
-    fn outrun_by(&self, theirs: &BTreeMap<FeedId, Row>) -> Vec<FeedId> {
-        let signers = self.owner.iter().chain([&self.own]).filter(|signer| !signer.has_written);
-        let is_ahead = |feed: &FeedId| {
-            let (theirs, ours) = (theirs.get(feed), self.rows.get(feed));
-            theirs.is_some_and(|theirs| theirs.top() > ours.map_or(0, Row::top))
-        };
-        signers.filter_map(|signer| signer.feed).filter(is_ahead).collect()
+        Ok(())
     }
 }

@@ -23,19 +23,26 @@ mod readers;
 mod restating;
 mod writing;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    mem,
+    sync::Arc,
+};
 
+use aether_core::Hash;
 use minicbor::bytes::{ByteArray, ByteVec};
+use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng as _};
 
 use super::*;
 use crate::{
     log::proto::{
         entry::{Authority, Collection, Draft, Entry, Header, Kind, Place, Run, SpaceRuleError},
+        id::{Position, SpaceId},
         map::{Action, Change, Edit, Op},
         rows::Changes as Written,
         time::Hybrid,
     },
-    replication::proto::sync::{Message, read_rows, write_rows},
+    replication::proto::sync::{Message, Row, digest, read_rows, write_rows},
 };
 
 type Memory = BTreeMap<Vec<u8>, Vec<u8>>;

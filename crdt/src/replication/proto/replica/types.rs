@@ -378,6 +378,19 @@ pub(super) enum Intake {
     /// The entry was rejected without a protocol violation: another branch of a fork won, or its
     /// parent or a cited entry is missing.
     Rejected,
-    /// The entry's timestamp is too far ahead of the local clock.
-    Early,
+    /// The entry's timestamp is too far ahead of the local clock. Users are warned if its author
+    /// may write.
+    Early(Option<Warning>),
+}
+
+/// An error that aborts processing an entry: a disk failure, or a protocol violation by the sender.
+pub(super) enum IngestError<E> {
+    Rows(E),
+    Fault(Fault),
+}
+
+impl<E> From<Fault> for IngestError<E> {
+    fn from(fault: Fault) -> Self {
+        Self::Fault(fault)
+    }
 }

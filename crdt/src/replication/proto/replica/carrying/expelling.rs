@@ -5,124 +5,101 @@
 //! well be behind now, so one is repeated only where that changes nothing on this replica: it
 //! preserves the same entries, and its member may not write.
 
-use std::{collections::BTreeSet, mem};
+use std::collections::BTreeSet;
 
 use aether_core::{PublicKey, Time};
 
 use crate::{
     log::proto::{
-        access::Access, entry::AccessOp, id::EntryId, rows::Base, space::Role, time::MAX_LEAD,
+        access::Access,
+        entry::AccessOp,
+        rows::Base,
+        space::Role,
+        time::{Hybrid, MAX_LEAD, Wall},
     },
-    replication::proto::replica::Replica,
+    replication::proto::replica::{
+        clock::WallClock,
+        signers::Signers,
+        space_log::Rights,
+        writer::{Writer, unless_refused},
+    },
 };
 
-/// What a member may do.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Rights {
-    role: Option<Role>,
-    /// The role in its best grant, which is none for a keeper.
-    given: Option<Role>,
-    person: Option<PublicKey>,
+pub(super) fn repeat_evicted<B: Base>(writer: &mut Writer<'_, B>) -> Result<(), B::Error> {
+    for (member, rights) in writer.signers.take_lost_removals() {
+        lower(writer, member, &writer.access().clone(), rights)?;
+    }
+    Ok(())
 }
 
-impl Rights {
-    fn of(member: &PublicKey, access: &Access) -> Self {
-        let role = access.role_of(member);
-        let best = access.grants(member).max_by_key(|grant| grant.role);
-        let (given, person) = best.map_or((role, None), |grant| (grant.role, grant.person));
-        Self { role, given, person }
-    }
+/// The time of the latest own entry, and the clock, when postdated removals were last repeated.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RepeatedRemovals(Option<(Hybrid, Wall)>);
 
-    fn exceeds(&self, other: &Self) -> bool {
-        (self.role, self.given) > (other.role, other.given)
-    }
-}
-
-impl<B: Base> Replica<B> {
-    /// Call this before access control forgets the evicted entries.
-    pub(in crate::replication::proto::replica) fn note_evicted_removals(
-        &mut self,
-        gone: &[EntryId],
-    ) {
-        for id in gone {
-            if let Some(member) = self.access.removed_in(id).filter(|_| self.signs_for(&id.feed)) {
-                let rights = Rights::of(&member, &self.access);
-                self.carrying.evicted.entry(member).or_insert(rights);
-                self.retire_stale(id.feed);
-            }
-        }
-    }
-
-    pub(super) fn repeat_evicted_removals(&mut self, now: Time) -> Result<(), B::Error> {
-        for (member, rights) in mem::take(&mut self.carrying.evicted) {
-            self.lower(now, member, &self.access.clone(), rights)?;
-        }
-        Ok(())
-    }
-
-    /// Returns when [`repeat_removals`](Self::repeat_removals) has work: once each time that the
+impl RepeatedRemovals {
+    /// Returns when [`repeat_postdated`](Self::repeat_postdated) has work: once each time that the
     /// clock is found set back.
-    pub(super) fn repetition_due(&self) -> Option<Time> {
-        let (read_at, wall) = self.started_at.and(Some(self.clock))?;
-        let latest = self.latest.filter(|latest| !latest.is_due(wall))?;
-        let repeated = self.carrying.repeated;
-        let is_done = repeated.is_some_and(|(of, at)| of == latest && at.since(wall) <= MAX_LEAD);
+    pub(super) fn due(&self, signers: &Signers, clock: &WallClock) -> Option<Time> {
+        let (read_at, wall) = clock.last_reading()?;
+        let latest = signers.postdated(wall)?;
+        let is_done = self.0.is_some_and(|(of, at)| of == latest && at.since(wall) <= MAX_LEAD);
         (!is_done).then_some(read_at)
     }
 
-    pub(super) fn repeat_removals(&mut self, now: Time) -> Result<(), B::Error> {
-        if self.repetition_due().is_none() {
-            return Ok(());
-        }
-        let wall = self.wall(now);
-        self.carrying.repeated = self.latest.map(|latest| (latest, self.clock.1));
-        if self.latest.is_none_or(|latest| latest.is_due(wall)) || self.expulsion.is_some() {
+    pub(super) fn repeat_postdated<B: Base>(
+        &mut self,
+        writer: &mut Writer<'_, B>,
+        clock: &WallClock,
+    ) -> Result<(), B::Error> {
+        let is_due = self.due(writer.signers, clock).is_some();
+        let Some((_, read)) = clock.last_reading().filter(|_| is_due) else { return Ok(()) };
+        self.0 = writer.signers.postdated(read).map(|latest| (latest, read));
+        if writer.signers.postdated(writer.wall).is_none() || writer.role.is_expelled() {
             return Ok(());
         }
         let mut members = BTreeSet::new();
-        for header in self.store.operations() {
+        for header in writer.store().operations() {
             let header = header?;
             if let Some(AccessOp::Remove { member, .. }) = header.access()
-                && self.signs_for(&header.feed())
-                && !header.time().is_due(wall)
-                && self.access.role_of(member) < Some(Role::Writer)
+                && writer.signers.signs_for(&header.feed())
+                && !header.time().is_due(writer.wall)
+                && writer.access().role_of(member) < Some(Role::Writer)
             {
                 members.insert(*member);
             }
         }
-        members.into_iter().try_for_each(|member| self.repeat_removal(now, member))
+        members.into_iter().try_for_each(|member| repeat_removal(writer, member))
     }
+}
 
-    /// Removes a member again if peers still give it a higher role. A reader or keeper stays one.
-    fn repeat_removal(&mut self, now: Time, member: PublicKey) -> Result<(), B::Error> {
-        let mut theirs = self.access.clone();
-        for id in self.access.changes_of(member) {
-            if self.store.header(&id)?.is_some_and(|header| !header.time().is_due(self.wall(now))) {
-                theirs.remove(&id);
-            }
+/// Removes a member again if peers still give it a higher role. A reader or keeper stays one.
+fn repeat_removal<B: Base>(writer: &mut Writer<'_, B>, member: PublicKey) -> Result<(), B::Error> {
+    let mut theirs = writer.access().clone();
+    for id in writer.access().changes_of(member) {
+        if writer.store().header(&id)?.is_some_and(|header| !header.time().is_due(writer.wall)) {
+            theirs.remove(&id);
         }
-        self.lower(now, member, &theirs, Rights::of(&member, &self.access))
     }
+    lower(writer, member, &theirs, Rights::of(&member, writer.access()))
+}
 
-    /// Lowers a member to `rights`, if it has more by the operations that peers have.
-    fn lower(
-        &mut self,
-        now: Time,
-        member: PublicKey,
-        theirs: &Access,
-        rights: Rights,
-    ) -> Result<(), B::Error> {
-        let Rights { role, given, person } = rights;
-        if Rights::of(&member, theirs).exceeds(&rights)
-            && let Ok((feed, authority)) = self.access_feed(now)
-            && let Ok(removal) = theirs.removal(feed, authority, member, self.tips_of(&member))
-            && self.sign_access(now, feed, removal)?.is_ok()
-            && role.is_some()
-            && let Ok(grant) = self.access.admission(feed, authority, member, given, person)
-        {
-            // Only a limit can refuse this, and limits have their own warnings.
-            self.sign_access(now, feed, vec![grant])?.ok();
-        }
-        Ok(())
+/// Lowers a member to `rights`, if it has more by the operations that peers have.
+fn lower<B: Base>(
+    writer: &mut Writer<'_, B>,
+    member: PublicKey,
+    theirs: &Access,
+    rights: Rights,
+) -> Result<(), B::Error> {
+    let Rights { role, given, person } = rights;
+    if Rights::of(&member, theirs).exceeds(&rights)
+        && let Ok((feed, authority)) = writer.access_feed()
+        && let Ok(removal) = theirs.removal(feed, authority, member, writer.log.tips_of(&member))
+        && unless_refused(writer.sign_access(feed, removal))?.is_some()
+        && role.is_some()
+        && let Ok(grant) = writer.access().admission(feed, authority, member, given, person)
+    {
+        // Only a limit can refuse this, and limits have their own warnings.
+        unless_refused(writer.sign_access(feed, vec![grant]))?;
     }
+    Ok(())
 }

@@ -5,10 +5,10 @@ use std::{
     mem,
 };
 
-use aether_core::{PublicKey, Time};
+use aether_core::Time;
 use minicbor::bytes::ByteVec;
 
-use super::ANNOUNCE_DELAY;
+use super::{Context, REPLY_TIMEOUT, Session};
 use crate::{
     log::proto::{
         entry::{Authority, Header},
@@ -22,10 +22,8 @@ use crate::{
     },
     replication::proto::{
         replica::{
-            Replica,
-            ingest::IngestError,
             late_feeds,
-            types::{Fault, Output},
+            types::{Fault, IngestError},
         },
         sync::{MAX_UNACKED, MAX_UNACKED_BYTES, Message},
     },
@@ -37,8 +35,22 @@ const MAX_CHAINS: usize = 64;
 /// The entry up to which a peer has the local feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PushCursor {
-    local: Option<u32>,
+    pub(super) local: Option<u32>,
     pub(super) tip: Tip,
+}
+
+impl PushCursor {
+    /// Returns the last synced entry of the local feed, or the root if there is none.
+    pub(super) fn synced<B: Base>(cx: &Context<'_, B>) -> Self {
+        let row = cx.signers.feed().and_then(|own| cx.synced.rows().get(&own));
+        let tip = row.and_then(|row| row.tips().last().copied()).unwrap_or(Tip::ROOT);
+        Self { local: local_feed(cx), tip }
+    }
+}
+
+/// Returns the store's number for the local feed, if that has an entry.
+fn local_feed<B: Base>(cx: &Context<'_, B>) -> Option<u32> {
+    cx.signers.feed().and_then(|own| cx.log.store().catalog().local(&own))
 }
 
 /// The send state of a session.
@@ -146,70 +158,74 @@ impl SendState {
     }
 }
 
-impl<B: Base> Replica<B> {
-    /// Stops sending entries to a peer whose stream is congested. Returns `false` if there is no
-    /// session, or it is already paused.
-    pub fn pause(&mut self, peer: &PublicKey) -> bool {
-        let session = self.sessions.get_mut(peer);
-        session.is_some_and(|session| !mem::replace(&mut session.sending.is_paused, true))
+impl Session {
+    /// Stops or resumes sending entries. Returns whether that is a change.
+    pub(crate) const fn set_paused(&mut self, is_paused: bool) -> bool {
+        mem::replace(&mut self.sending.is_paused, is_paused) != is_paused
     }
 
-    /// Ends a [pause](Self::pause). Poll the outputs afterwards.
-    pub fn resume(&mut self, now: Time, peer: PublicKey) {
-        let Some(session) = self.sessions.get_mut(&peer) else { return };
-        session.sending.is_paused = false;
-        if let Err(error) = self.pump(now, peer) {
-            self.outputs.push_back(Output::Unreadable { error: error.to_string() });
-            self.fail();
+    /// Whether the peer has confirmed the local feed up to this number.
+    pub(crate) const fn has_confirmed(&self, number: u64) -> bool {
+        number <= self.sending.confirmed
+    }
+
+    /// Records that the peer has the local feed up to here, so that later entries are pushed.
+    pub(super) fn push_from(&mut self, own: PushCursor) {
+        if self.may_read {
+            self.sending.own = Some(own);
         }
     }
 
-    pub(in crate::replication::proto::replica) fn send_evidence(
-        &mut self,
-        to: PublicKey,
+    /// Forgets what the peer has of the local feed, which was retired. The next one has no earlier
+    /// entries, so it is pushed from its start.
+    pub(crate) fn restart_push(&mut self) {
+        let start = PushCursor { local: None, tip: Tip::ROOT };
+        self.push_from(start);
+        self.sending.confirmed = 0;
+        self.advertised = Some(start);
+    }
+
+    /// Handles the clock report of a peer that rejected an early entry.
+    pub(crate) const fn on_early(&mut self, now: Time, theirs: Wall) {
+        self.clock = Some((now, theirs));
+    }
+
+    pub(crate) fn send_evidence<B: Base>(
+        &self,
+        cx: &mut Context<'_, B>,
         feed: &FeedId,
     ) -> Result<(), B::Error> {
-        if let (true, Some([first, second])) = (self.may_read(&to), self.store.witnesses(feed)?) {
+        if let (true, Some([first, second])) = (self.may_read, cx.log.store().witnesses(feed)?) {
             let (first, second) = (ByteVec::from(first), ByteVec::from(second));
-            let message = Message::Evidence { first, second };
-            self.outputs.push_back(Output::Send { to, message });
+            cx.outbox.send(self.peer, Message::Evidence { first, second });
         }
         Ok(())
     }
 
     /// Sends queued entries that are synced, while the window has capacity.
-    pub(in crate::replication::proto::replica) fn pump(
-        &mut self,
-        now: Time,
-        peer: PublicKey,
-    ) -> Result<(), B::Error> {
-        let wall = self.wall(now);
-        let own = self.own.feed.and_then(|own| self.store.catalog().local(&own));
-        let Some(session) = self.sessions.get_mut(&peer) else { return Ok(()) };
-        let wall = session.clock.map_or(wall, |clock| wall.min(Wall::at(clock, now)));
-        let sending = &mut session.sending;
+    pub(crate) fn pump<B: Base>(&mut self, cx: &mut Context<'_, B>) -> Result<(), B::Error> {
+        let (store, own) = (cx.log.store(), local_feed(cx));
+        let wall = self.clock.map_or(cx.wall, |clock| cx.wall.min(Wall::at(clock, cx.now)));
+        let sending = &mut self.sending;
         if let (Some(PushCursor { local, tip }), Some(own)) = (sending.own, own) {
             // A new incarnation starts at the root.
             let tip = if local == Some(own) { tip } else { Tip::ROOT };
             sending.own = None;
-            sending.advance(&self.store, Walker::new(own, tip, 0), Some(own))?;
+            sending.advance(store, Walker::new(own, tip, 0), Some(own))?;
         }
         while let Some((position, walker)) = sending.walkers.first_key_value() {
             let (mut position, mut walker) = (*position, *walker);
-            if self
-                .store
-                .is_discarded(&self.store.catalog().feed(walker.local()), walker.behind().number)
-                && let Some(first) =
-                    first_owner_walker(&sending.walkers, &self.store, &self.genesis)
+            if store.is_discarded(&store.catalog().feed(walker.local()), walker.behind().number)
+                && let Some(first) = first_owner_walker(&sending.walkers, store, cx.log.genesis())
             {
                 // Send the owner's feed first: the peer rejects an entry without payload unless it
                 // knows of the discard.
                 (position, walker) = first;
             }
-            if position > self.synced || !sending.has_capacity(0) {
+            if position > cx.synced.position() || !sending.has_capacity(0) {
                 break;
             }
-            let Some(stored) = self.store.stored(&walker)? else {
+            let Some(stored) = store.stored(&walker)? else {
                 // The entry was evicted in the meantime. The next comparison announces its
                 // replacement.
                 sending.walkers.remove(&position);
@@ -225,26 +241,23 @@ impl<B: Base> Replica<B> {
                 break;
             }
             sending.walkers.remove(&position);
-            sending.advance(&self.store, walker, own)?;
-            let late = late_feeds::credentials(&self.store, &self.incarnations, &stored.header)?;
-            for header in credentials(&self.store, &stored.header)?.into_iter().chain(late) {
-                let header = header.into();
-                let message = Message::Credential { header };
-                self.outputs.push_back(Output::Send { to: peer, message });
+            sending.advance(store, walker, own)?;
+            let late = late_feeds::credentials(store, cx.log.incarnations(), &stored.header)?;
+            for header in credentials(store, &stored.header)?.into_iter().chain(late) {
+                cx.outbox.send(self.peer, Message::Credential { header: header.into() });
             }
-            let message = sending.entry(stored, walker.local(), false);
-            self.outputs.push_back(Output::Send { to: peer, message });
+            cx.outbox.send(self.peer, sending.entry(stored, walker.local(), false));
         }
-        self.pump_chains(peer)?;
-        self.pump_spares(peer)
+        self.pump_chains(cx)?;
+        self.pump_spares(cx)
     }
 
-    /// Sends the chains that a peer requested, each from its tip down.
-    fn pump_chains(&mut self, peer: PublicKey) -> Result<(), B::Error> {
-        let Some(session) = self.sessions.get_mut(&peer) else { return Ok(()) };
-        let sending = &mut session.sending;
+    /// Sends the chains that the peer requested, each from its tip down.
+    fn pump_chains<B: Base>(&mut self, cx: &mut Context<'_, B>) -> Result<(), B::Error> {
+        let (store, sending) = (cx.log.store(), &mut self.sending);
         while let Some((next, floor)) = sending.chains.front().copied() {
-            let stored = self.store.stored(&next)?.filter(|stored| stored.position <= self.synced);
+            let stored =
+                store.stored(&next)?.filter(|stored| stored.position <= cx.synced.position());
             let Some(stored) = stored else {
                 sending.chains.pop_front();
                 continue;
@@ -253,87 +266,50 @@ impl<B: Base> Replica<B> {
                 break;
             }
             sending.chains.pop_front();
-            let below = self.store.below(&next)?;
+            let below = store.below(&next)?;
             if let Some(below) = below.filter(|below| below.behind().number > floor) {
                 sending.chains.push_front((below, floor));
             }
-            let message = sending.entry(stored, next.local(), true);
-            self.outputs.push_back(Output::Send { to: peer, message });
+            cx.outbox.send(self.peer, sending.entry(stored, next.local(), true));
         }
         Ok(())
     }
 
     /// Handles a request for an entry and its ancestors with numbers above `floor`.
-    pub(super) fn on_ask(
+    pub(crate) fn on_ask<B: Base>(
         &mut self,
-        now: Time,
-        from: PublicKey,
+        cx: &mut Context<'_, B>,
         entry: &EntryId,
         floor: u64,
     ) -> Result<(), B::Error> {
-        let is_kept = self.store.position(entry)?.is_some();
-        let local = self.store.catalog().local(&entry.feed).filter(|_| is_kept);
-        let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
-        let has_capacity = session.sending.chains.len() < MAX_CHAINS;
-        if let (Some(local), true) = (local, has_capacity && session.may_read) {
+        let is_kept = cx.log.store().position(entry)?.is_some();
+        let local = cx.log.store().catalog().local(&entry.feed).filter(|_| is_kept);
+        let has_capacity = self.sending.chains.len() < MAX_CHAINS;
+        if let (Some(local), true) = (local, has_capacity && self.may_read) {
             let tip = Tip { number: entry.number, hash: entry.hash };
-            session.sending.chains.push_back((Walker::new(local, tip, 0), floor));
+            self.sending.chains.push_back((Walker::new(local, tip, 0), floor));
         }
-        self.pump(now, from)
+        self.pump(cx)
     }
 
-    pub(super) fn on_ack(
+    pub(crate) fn on_ack<B: Base>(
         &mut self,
-        now: Time,
-        from: PublicKey,
+        cx: &mut Context<'_, B>,
         upto: u64,
         not: &[u64],
     ) -> Result<(), IngestError<B::Error>> {
-        let may_retry = self.note_ack(from, upto, not);
-        let soon = now + ANNOUNCE_DELAY + self.jitter(ANNOUNCE_DELAY);
-        let own = self.own.feed.and_then(|own| self.store.catalog().local(&own));
-        let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
-        if !session.sending.on_ack(upto, not, own) {
+        // On a slow link, the hello or its answer waits behind entries.
+        self.reply_deadline = cx.now + REPLY_TIMEOUT;
+        let may_retry = self.note_ack(cx, upto, not);
+        let soon = cx.next_announcement();
+        if !self.sending.on_ack(upto, not, local_feed(cx)) {
             return Err(Fault::Unasked.into());
         }
         if may_retry {
             // The next comparison shows which entries the peer is still missing.
-            session.due = session.due.min(soon);
+            self.compare_by(soon);
         }
-        self.pump(now, from).map_err(IngestError::Rows)
-    }
-
-    /// Returns the last synced entry of the local feed, or the root if there is none.
-    pub(super) fn own_tip(&self) -> PushCursor {
-        let local = self.own.feed.and_then(|own| self.store.catalog().local(&own));
-        let row = self.own.feed.and_then(|own| self.rows.get(&own));
-        let tip = row.and_then(|row| row.tips().last().copied()).unwrap_or(Tip::ROOT);
-        PushCursor { local, tip }
-    }
-
-    /// Retires a local feed because another node has more of it, or because it is forked.
-    pub(in crate::replication::proto::replica) fn retire_stale(&mut self, feed: FeedId) {
-        if !self.continues(&feed) {
-            return;
-        }
-        if self.own.feed == Some(feed) {
-            self.retire_own();
-        }
-        if let Some(owner) = self.owner.as_mut().filter(|owner| owner.feed == Some(feed)) {
-            owner.retire_feed();
-        }
-        self.outputs.push_back(Output::Outrun { feed });
-    }
-
-    /// Retires the local feed, so that the next entry starts a new one.
-    pub(in crate::replication::proto::replica) fn retire_own(&mut self) {
-        self.own.retire_feed();
-        // The new feed has no earlier entries, so it is pushed to all peers.
-        let own = self.own_tip();
-        for session in self.sessions.values_mut() {
-            session.push_from(own);
-            session.sending.confirmed = 0;
-        }
+        self.pump(cx).map_err(IngestError::Rows)
     }
 }
 

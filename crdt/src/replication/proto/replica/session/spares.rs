@@ -1,16 +1,17 @@
 //! Sending the revoked entries that call for a repair which this node may not write.
 //!
 //! They travel as ordinary entries, once per session, after the removal and the changes that depend
-//! on them. The peer rejects them, and [holds on to them](Replica::hold_if_revoked).
+//! on them. The peer rejects them, and holds on to them.
 
 use std::collections::{BTreeSet, VecDeque};
 
-use aether_core::{Hash, PublicKey};
+use aether_core::Hash;
 
-use super::Session;
-use crate::{
-    log::proto::{id::Position, rows::Base, store::Stored},
-    replication::proto::replica::{Replica, types::Output},
+use super::{Context, Session};
+use crate::log::proto::{
+    id::Position,
+    rows::Base,
+    store::{self, Stored},
 };
 
 /// Stands in for a spare's local feed number, so that its rejection stops no feed.
@@ -23,37 +24,37 @@ pub(super) struct SpareQueue {
     seen: BTreeSet<Hash>,
 }
 
-impl<B: Base> Replica<B> {
+impl Session {
     /// Queues the spares that lack a copy, at the end of a comparison.
-    pub(super) fn queue_spares(&mut self, peer: PublicKey) -> Result<(), B::Error> {
-        let uncopied = [self.uncopied(), self.unrepaired()?].concat();
-        if let Some(Session { spares, .. }) = self.sessions.get_mut(&peer) {
-            spares.unsent.extend(uncopied.into_iter().filter(|hash| spares.seen.insert(*hash)));
-        }
-        self.pump_spares(peer)
+    pub(crate) fn queue_spares<B: Base>(
+        &mut self,
+        cx: &mut Context<'_, B>,
+        uncopied: Vec<Hash>,
+    ) -> Result<(), B::Error> {
+        let spares = &mut self.spares;
+        spares.unsent.extend(uncopied.into_iter().filter(|hash| spares.seen.insert(*hash)));
+        self.pump_spares(cx)
     }
 
     /// Sends queued spares once all other entries are sent, while the window has capacity.
-    pub(super) fn pump_spares(&mut self, peer: PublicKey) -> Result<(), B::Error> {
-        let session = self.sessions.get_mut(&peer).filter(|session| session.may_read);
-        let Some(Session { sending, spares, .. }) = session else { return Ok(()) };
-        while sending.walkers.is_empty()
-            && let Some(hash) = spares.unsent.front()
+    pub(super) fn pump_spares<B: Base>(&mut self, cx: &mut Context<'_, B>) -> Result<(), B::Error> {
+        while self.may_read
+            && self.sending.walkers.is_empty()
+            && let Some(hash) = self.spares.unsent.front()
         {
-            if let Some(spare) = self.store.spare(&self.space, hash)?
-                && (!self.genesis.is_private() || spare.is_fit_for_private_space())
+            if let Some(spare) = store::spare(cx.log.store().rows(), &cx.log.space(), hash)?
+                && cx.log.has_allowed_form(&spare)
             {
                 let header = spare.header().encode();
                 let payload = spare.payload().as_bytes().to_vec();
-                if !sending.has_capacity(header.len() + payload.len()) {
+                if !self.sending.has_capacity(header.len() + payload.len()) {
                     break;
                 }
                 let id = spare.header().id();
                 let stored = Stored { position: Position::ZERO, id, header, payload };
-                let message = sending.entry(stored, NO_FEED, true);
-                self.outputs.push_back(Output::Send { to: peer, message });
+                cx.outbox.send(self.peer, self.sending.entry(stored, NO_FEED, true));
             }
-            spares.unsent.pop_front();
+            self.spares.unsent.pop_front();
         }
         Ok(())
     }

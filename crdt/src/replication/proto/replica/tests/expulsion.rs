@@ -35,7 +35,7 @@ fn assert_expelled(me: &mut Node) {
         assert_eq!(me.replica.problems(NOW), [Warning::Expelled]);
         assert_eq!(write(me), Err(WriteError::NotGranted));
         assert_eq!(me.replica.track_delivery(NOW).unwrap_err(), SyncError::Expelled);
-        assert_eq!(me.replica.role().is_none(), me.replica.genesis.mode() == Mode::Granted);
+        assert_eq!(me.replica.role().is_none(), me.replica.genesis().mode() == Mode::Granted);
         restart(me);
     }
 }

@@ -133,7 +133,7 @@ fn collections_are_made_anew_at_once_and_then_ever_less_often() {
         if node.replica.book().stale().is_empty() {
             continue;
         }
-        let due = node.replica.rebuild_due().unwrap().max(now);
+        let due = node.replica.log.due().unwrap().max(now);
         waited.push(due.since(now).as_secs());
         node.handle(due, Input::Timeout);
         assert!(node.replica.book().stale().is_empty());
@@ -152,7 +152,7 @@ fn after_a_calm_while_collections_are_made_anew_at_once() {
         now = now + seconds(wait);
         node.connect(now, from);
         branches(&mut node, now, from, &mut 0, pair);
-        let due = node.replica.rebuild_due().unwrap().max(now);
+        let due = node.replica.log.due().unwrap().max(now);
         waited.push(due.since(now).as_secs());
         node.handle(due, Input::Timeout);
         node.sync(due);

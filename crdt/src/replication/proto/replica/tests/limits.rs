@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     log::proto::{
-        access::{ChangeError, MAX_INCARNATIONS},
+        access::{ChangeError, Incarnations, MAX_INCARNATIONS},
         change::{
             ActorId,
             op::{read_op, write_op},
@@ -56,7 +56,7 @@ fn use_up(
 }
 
 fn write_in_new_feed(node: &mut Node) -> Result<(), WriteError> {
-    node.replica.retire_own();
+    node.replica.signers.retire_own();
     write(node).map(drop)
 }
 
@@ -71,11 +71,11 @@ fn check(limit: Limit) {
     let full = WriteError::Full(crate::log::proto::access::Full);
     match limit {
         Limit::Feeds => {
-            node.replica.config.max_feeds = 16;
+            node.replica.log.set_max_feeds(16);
             assert_eq!(use_up(&mut node, limit, write_in_new_feed), (12, 16, WriteError::Feeds));
         }
         Limit::OwnFeeds => {
-            node.replica.incarnations = Incarnations::with_limit(16);
+            *node.replica.log.incarnations_mut() = Incarnations::with_limit(16);
             assert_eq!(use_up(&mut node, limit, write_in_new_feed), (12, 16, WriteError::Feeds));
             // Whether a further feed would be surplus or displace another depends on its number.
             assert!((0..64).all(|_| write_in_new_feed(&mut node).is_err()));
@@ -100,7 +100,7 @@ fn check(limit: Limit) {
             let mut node = member(Mode::Private, 1, true);
             change(&mut node, 1, Access::Grant(Role::Admin));
             node.replica.keep_for_others();
-            let size = node.replica.store.size();
+            let size = node.replica.book().size();
             for (quota, warnings) in [(2 * size, 0), (size + 1, 1)] {
                 node.replica.set_keeper_quota(quota);
                 assert_eq!(near(&node), vec![limit; warnings]);
@@ -197,7 +197,7 @@ fn writes_in_late_feeds_arrive_once_and_hold_up_nobody_at_an_earlier_release() {
     let mut friend = Node::open(3, Config::default(), phone.replica.base_mut().clone(), None);
     friend.connect(NOW, 2);
     server.connect(NOW, 3);
-    server.replica.credentials.clear();
+    server.replica.log.forget_credentials();
     let cites = vec![phone.replica.own().unwrap()];
     friend.handle(NOW, Input::Write { token: 1, draft: Draft::new(), cites });
     for message in sent(&friend.sync(NOW)) {

@@ -34,7 +34,7 @@ impl<'a> Pair<'a> {
     }
 
     fn key(&self, side: usize) -> PublicKey {
-        self.nodes[side].replica.own.key.public()
+        self.nodes[side].replica.signers.me()
     }
 
     /// Handles an input and syncs the disk. Messages wait for [`run`](Self::run).
@@ -111,11 +111,10 @@ pub(super) fn meet(one: &mut Node, other: &mut Node) {
 /// Opens a replica again from what it has synced, as after a kill. It begins new feeds.
 pub(super) fn restart(node: &mut Node) {
     let old = &mut node.replica;
-    let owner = old.owner.as_ref().map(|owner| owner.key.clone());
-    let keys = Keys { own: old.own.key.clone(), owner };
+    let keys = old.signers.secrets();
     let disk = old.base_mut().clone();
     *old =
-        Replica::open(Config::default(), old.genesis.clone(), keys, [9; 32], disk, None).unwrap();
+        Replica::open(Config::default(), old.genesis().clone(), keys, [9; 32], disk, None).unwrap();
     node.unsynced.clear();
     node.handle(NOW, Input::Wall(WALL));
 }

@@ -60,7 +60,7 @@ fn both_sides_name_a_lasting_refusal_even_while_other_entries_flow() {
     pair.run(5);
     assert_eq!(pair.nodes[0].replica.is_delivered(&mut delivery, 1), Ok(false));
 
-    pair.nodes[1].replica.config.max_feeds = 100;
+    pair.nodes[1].replica.log.set_max_feeds(100);
     pair.run(45);
     assert_eq!([pair.problems(0), pair.problems(1)].concat(), []);
     assert_eq!(pair.nodes[0].replica.is_delivered(&mut delivery, 1), Ok(true));

@@ -61,7 +61,7 @@ impl World {
         exchange([(one, &mut *first), (other, &mut *second)]);
         for node in [first, second] {
             node.replica.on_caught_up(NOW);
-            node.replica.rebuilt.1 = Duration::ZERO;
+            node.replica.log.allow_rebuild();
             run_timeouts(node, NOW);
         }
     }
@@ -267,13 +267,13 @@ fn a_refused_withdrawal_is_retried_and_nothing_is_discarded_until_then() {
         world.compact();
         world.meet(1, 2);
         // There is room for the remover's feed, but for none that withdraws.
-        world.nodes[0].replica.config.max_feeds = 3;
+        world.nodes[0].replica.log.set_max_feeds(3);
         world.meet(2, 0);
         assert_eq!(world.read(0, Kind::Map, 0), Some(value(1, 0)));
         let owner = &mut world.nodes[0];
         let outputs = owner.handle(NOW, Input::Discard { token: 7, runs: BTreeMap::new() });
         assert_eq!(outputs, [Output::Refused { token: 7, why: WriteError::Feeds }]);
-        owner.replica.config = Config::default();
+        owner.replica.log.set_max_feeds(Config::default().max_feeds);
         if restarts {
             world.restart(0, true);
         }
@@ -289,7 +289,7 @@ fn nothing_is_restated_in_a_feed_that_older_releases_refuse() {
     world.write(0, &[remove(1)]);
     for incarnation in 0..1024 {
         let earlier = FeedId { author: peer(0), incarnation };
-        let _ = world.nodes[0].replica.incarnations.insert(earlier, Authority::Genesis);
+        let _ = world.nodes[0].replica.log.incarnations_mut().insert(earlier, Authority::Genesis);
     }
     let before = world.nodes[0].last();
     world.compact();

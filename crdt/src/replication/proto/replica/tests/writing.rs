@@ -88,6 +88,19 @@ fn outrun(own: &EntryId) -> Output {
 }
 
 #[test]
+fn what_a_peer_has_of_an_ended_feed_confirms_nothing_of_the_next() {
+    let (mut node, own) = restored();
+    let more = row(own.feed, &[(3, Hash::from_bytes([7; 32]))]);
+    node.say(NOW, 1, &rows(true, &[more]));
+    node.write(NOW, 1);
+    node.sync(NOW);
+    let new = node.own.unwrap();
+    assert!(new.feed != own.feed && !node.replica.is_held_by(&peer(1), &new));
+    node.say(NOW, 1, &ack(1, &[]));
+    assert!(node.replica.is_held_by(&peer(1), &new));
+}
+
+#[test]
 fn a_peer_who_shows_more_of_the_own_feed_ends_it() {
     let (mut node, own) = restored();
     let more = row(own.feed, &[(3, Hash::from_bytes([7; 32]))]);

@@ -1,47 +1,46 @@
-//! Ingesting entries from peers. See rule 1 of the [module](super).
+//! Ingesting entries from peers. See rule 1 of the [replica](super::super).
 
 use aether_core::Time;
 
-use super::{
-    Replica,
-    types::{Fault, Intake},
+use super::{Event, SpaceLog};
+use crate::{
+    log::proto::{
+        access::{FeedStatus, Refusal},
+        change,
+        entry::{Authority, Checked, Entry, Header, Payload},
+        feed::{Evidence, Placed, Tip},
+        rows::Base,
+        time::Wall,
+    },
+    replication::proto::{
+        replica::types::{Fault, IngestError, Intake, Warning},
+        sync::Reason,
+    },
 };
-use crate::log::proto::{
-    change,
-    entry::{Authority, Checked, Entry, Header, Payload},
-    feed::Placed,
-    rows::Base,
-};
 
-/// An error that aborts processing an entry: a disk failure, or a protocol violation by the sender.
-pub(super) enum IngestError<E> {
-    Rows(E),
-    Fault(Fault),
-}
-
-impl<E> From<Fault> for IngestError<E> {
-    fn from(fault: Fault) -> Self {
-        Self::Fault(fault)
-    }
-}
-
-impl<B: Base> Replica<B> {
-    /// Validates an entry, cheapest check first, and ingests it.
-    pub(super) fn offer(
+impl<B: Base> SpaceLog<B> {
+    /// Validates an entry, cheapest check first, and ingests or stages it. `quota` limits the size
+    /// of the retained entries.
+    pub(crate) fn offer(
         &mut self,
         now: Time,
+        wall: Wall,
+        quota: Option<u64>,
         header: &[u8],
         payload: Vec<u8>,
     ) -> Result<Intake, IngestError<B::Error>> {
         let header = Header::decode(header).map_err(|_| Fault::Malformed)?;
+        if self.staging.contains_key(&header.id()) {
+            return self.stage(header, payload);
+        }
         if header.space() != self.space {
             return Err(Fault::Malformed.into());
         }
         if let Some(position) = self.store.position(&header.id()).map_err(IngestError::Rows)? {
             return Ok(Intake::Known(position));
         }
-        if self.is_early(now, &header)? {
-            return Ok(Intake::Early);
+        if !header.time().is_due(wall) {
+            return Ok(Intake::Early(self.warning_of_early(header)?));
         }
         let Some(authority) = self.authority(&header)? else {
             // Keep the header, so that entries that cite this rejected entry need not wait for it.
@@ -55,7 +54,7 @@ impl<B: Base> Replica<B> {
         let is_other = known.is_some_and(|known| known != authority);
         match self.store.judge(&header).map_err(IngestError::Rows)? {
             _ if is_other => {}
-            None if self.is_full() => return Ok(Intake::Rejected),
+            None if self.lacks_room_for(&header.feed()) => return Ok(Intake::Rejected),
             Some(Placed::Gap) => return Ok(Intake::Rejected),
             Some(Placed::Lost { .. } | Placed::Below | Placed::Pinned) => {
                 return self.witness(header);
@@ -64,7 +63,7 @@ impl<B: Base> Replica<B> {
         }
         self.check_parent(&header)?;
         let Some(credentials) = self.check_citations(&header)? else { return Ok(Intake::Rejected) };
-        if self.is_payload_missing(&header, &payload) || self.exceeds_quota(&header) {
+        if self.is_payload_missing(&header, &payload) || self.exceeds_quota(&header, quota) {
             return Ok(Intake::Rejected);
         }
         let header = header.verify().map_err(|_| Fault::Forged)?;
@@ -77,6 +76,38 @@ impl<B: Base> Replica<B> {
         }
         let placed = self.ingest(now, &entry, authority).map_err(IngestError::Rows)?;
         Ok(Intake::Accepted(entry.header().id(), placed))
+    }
+
+    /// Says why an entry was rejected.
+    pub(crate) fn reason_against(&self, header: &Header, quota: Option<u64>) -> Reason {
+        let feed = header.feed();
+        let Some(authority) = self.authority_of(header) else { return Reason::Dependency };
+        match self.access.admit(header, authority) {
+            Err(Refusal::Full(_)) => Reason::Limit,
+            Err(_) => Reason::Access,
+            _ if self.access.standing(feed, authority) != FeedStatus::Open => Reason::Access,
+            _ if !self.is_admitted(header, authority) => Reason::Limit,
+            _ if self.lacks_room_for(&feed) => Reason::Limit,
+            _ if self.exceeds_quota(header, quota) => Reason::Quota,
+            _ if self.store.evidence(&feed).is_some() => Reason::Fork,
+            _ => Reason::Dependency,
+        }
+    }
+
+    /// Returns the warning about an early entry, if its signature is valid and its author may
+    /// write.
+    fn warning_of_early(&self, header: Header) -> Result<Option<Warning>, Fault> {
+        if !self.authority_of(&header).is_some_and(|by| self.is_admitted(&header, by)) {
+            return Ok(None);
+        }
+        let header = header.verify().map_err(|_| Fault::Forged)?;
+        Ok(Some(Warning::Early { author: header.author(), until: header.time().due() }))
+    }
+
+    /// Access operations have a limit of their own, and are what frees a full space.
+    fn exceeds_quota(&self, header: &Header, quota: Option<u64>) -> bool {
+        let is_exempt = header.access().is_some() && header.content().is_empty();
+        !is_exempt && quota.is_some_and(|quota| self.store.size() >= quota)
     }
 
     /// Whether an entry arrived without its payload although this replica knows of no discard for
@@ -102,11 +133,6 @@ impl<B: Base> Replica<B> {
         if self.has_allowed_form(&entry) { Ok(entry) } else { Err(Fault::Payload) }
     }
 
-    /// A private space neither takes nor sends a plaintext.
-    pub(super) fn has_allowed_form(&self, entry: &Entry) -> bool {
-        !self.genesis.is_private() || entry.is_fit_for_private_space()
-    }
-
     /// Returns the authority under which a header is written, or `None` if the access operations
     /// stored here don't admit it.
     fn authority(&self, header: &Header) -> Result<Option<Authority>, IngestError<B::Error>> {
@@ -121,11 +147,6 @@ impl<B: Base> Replica<B> {
         let parent = self.store.header(&parent).map_err(IngestError::Rows)?;
         let follows = parent.is_some_and(|parent| header.follows(&parent).is_ok());
         if follows { Ok(()) } else { Err(Fault::Malformed.into()) }
-    }
-
-    /// Whether the feed limit is reached, so that unknown feeds are rejected.
-    pub(super) fn is_full(&self) -> bool {
-        self.store.catalog().feeds().len() >= self.config.max_feeds
     }
 
     /// Checks a header's dependencies. Returns `None` if one is still missing, or else the verified
@@ -157,8 +178,41 @@ impl<B: Base> Replica<B> {
         Ok(Intake::Rejected)
     }
 
+    /// Handles two headers that are to prove a fork.
+    pub(crate) fn on_evidence(
+        &mut self,
+        first: &[u8],
+        second: &[u8],
+    ) -> Result<(), IngestError<B::Error>> {
+        let read = |bytes| Header::decode(bytes).map_err(|_| Fault::Malformed);
+        let (first, second) = (read(first)?, read(second)?);
+        let is_pair = first.feed() == second.feed()
+            && first.number() == second.number()
+            && first.hash() < second.hash();
+        let fits =
+            |header: &Header| header.space() == self.space && header.fits_mode(&self.genesis);
+        if !is_pair || !fits(&first) || !fits(&second) {
+            return Err(Fault::Malformed.into());
+        }
+        let tip = |header: &Header| Tip { number: header.number(), hash: header.hash() };
+        let Some(shown) = Evidence::of(tip(&first), tip(&second)) else { return Ok(()) };
+        let is_news = self.store.known(&first.feed()).is_some_and(|known| {
+            let evidence = known.feed().evidence();
+            evidence.is_none_or(|evidence| evidence.join(shown) != evidence)
+        });
+        if !is_news {
+            return Ok(());
+        }
+        let verify = |header: Header| header.verify().map_err(|_| Fault::Forged);
+        let (first, second) = (verify(first)?, verify(second)?);
+        if self.store.note(&first, &second).map_err(IngestError::Rows)? {
+            self.on_fork(first.feed());
+        }
+        Ok(())
+    }
+
     /// Ingests an entry that is valid and authentic, and whose dependencies are satisfied.
-    pub(super) fn ingest(
+    pub(crate) fn ingest(
         &mut self,
         now: Time,
         entry: &Entry,
@@ -170,19 +224,11 @@ impl<B: Base> Replica<B> {
             self.on_fork(id.feed);
         }
         if let (true, Some(position)) = (taken.placed.is_new(), taken.position) {
-            self.batch.held.push((id, position));
-            self.batch.feeds.insert(id.feed);
-            if Some(id.feed) != self.own.feed {
-                self.citations.went_on(now, id.feed);
-            }
+            self.news.held.push((id, position));
+            self.news.feeds.insert(id.feed);
+            self.events.push(Event::Extended(id.feed));
             self.on_placed(now, entry, authority, &taken.placed, &taken.gone)?;
         }
         Ok(taken.placed)
-    }
-
-    /// Records new fork evidence, which is sent to all peers once it is synced.
-    pub(super) fn on_fork(&mut self, feed: crate::log::proto::id::FeedId) {
-        self.batch.feeds.insert(feed);
-        self.batch.forked.insert(feed);
     }
 }

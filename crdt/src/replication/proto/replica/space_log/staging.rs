@@ -1,14 +1,10 @@
-//! Fetching pinned chains that aren't retained: rule 13 of the [module](super).
+//! Fetching pinned chains that aren't retained: rule 13 of the [replica](super::super).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aether_core::PublicKey;
 
-use super::{
-    Replica,
-    ingest::IngestError,
-    types::{Fault, Intake, Output},
-};
+use super::SpaceLog;
 use crate::{
     log::proto::{
         access::FeedStatus,
@@ -18,7 +14,10 @@ use crate::{
         rows::Base,
         store::Staged,
     },
-    replication::proto::sync::{Message, Row},
+    replication::proto::{
+        replica::types::{Fault, IngestError, Intake},
+        sync::{Message, Row},
+    },
 };
 
 /// Maximum number of chains requested from one peer at a time.
@@ -33,20 +32,20 @@ pub(super) struct ChainFetch {
     above: Option<EntryId>,
 }
 
-impl<B: Base> Replica<B> {
-    /// Requests pinned chains that normal sync won't deliver, from a peer whose rows for those
-    /// feeds differ.
-    pub(super) fn request_chains(
+impl<B: Base> SpaceLog<B> {
+    /// Returns the requests for pinned chains that normal sync won't deliver, to a peer whose rows
+    /// for those feeds differ.
+    pub(crate) fn request_chains(
         &mut self,
-        peer: PublicKey,
+        ours: &BTreeMap<FeedId, Row>,
         theirs: &BTreeMap<FeedId, Row>,
-    ) -> Result<(), B::Error> {
+    ) -> Result<Vec<Message>, B::Error> {
         let differs = |pin: &&EntryId| {
             let theirs = theirs.get(&pin.feed).filter(|row| !row.is_empty());
-            theirs.is_some_and(|theirs| self.rows.get(&pin.feed) != Some(theirs))
+            theirs.is_some_and(|theirs| ours.get(&pin.feed) != Some(theirs))
         };
         let pins: Vec<EntryId> = self.awaited.iter().filter(differs).copied().collect();
-        let mut asked = 0;
+        let mut requests = Vec::new();
         for pin in pins {
             let Some(floor) = self.floor(&pin.feed) else { continue };
             let Staged::Awaits { next, above } = self.store.staged_to(pin)? else {
@@ -54,14 +53,12 @@ impl<B: Base> Replica<B> {
                 continue;
             };
             self.staging.insert(next, ChainFetch { pin, above });
-            let message = Message::Ask { entry: next.into(), floor };
-            self.outputs.push_back(Output::Send { to: peer, message });
-            asked += 1;
-            if asked == MAX_REQUESTS {
+            requests.push(Message::Ask { entry: next.into(), floor });
+            if requests.len() == MAX_REQUESTS {
                 break;
             }
         }
-        Ok(())
+        Ok(requests)
     }
 
     /// Returns the entry number up to which all branches of a feed match the retained entries.
@@ -114,15 +111,6 @@ impl<B: Base> Replica<B> {
             Staged::Whole => self.adopt(pin).map_err(IngestError::Rows)?,
         }
         Ok(Intake::Staged)
-    }
-
-    /// Decodes and returns the header if it is the next expected entry of a chain.
-    pub(super) fn awaited_header(&self, header: &[u8]) -> Option<Header> {
-        if self.staging.is_empty() {
-            return None;
-        }
-        let header = Header::decode(header).ok()?;
-        self.staging.contains_key(&header.id()).then_some(header)
     }
 
     /// Retains a completely fetched chain, once all chains that the same removal pins in this feed
@@ -187,9 +175,9 @@ impl<B: Base> Replica<B> {
             }
             self.store.forget_staged(&id)?;
             self.incarnations.insert(feed, authority);
-            self.batch.held.extend(taken.position.map(|position| (id, position)));
-            self.batch.feeds.insert(feed);
-            self.batch.foreign = true;
+            self.news.held.extend(taken.position.map(|position| (id, position)));
+            self.news.feeds.insert(feed);
+            self.announce();
             if self.awaited.contains(&id) {
                 members.insert(feed.author);
             }
@@ -207,7 +195,7 @@ impl<B: Base> Replica<B> {
         for (position, local, tip) in rows {
             let feed = self.store.catalog().at(local).id();
             let id = EntryId { feed, number: tip.number, hash: tip.hash };
-            self.batch.held.push((id, position));
+            self.news.held.push((id, position));
         }
         Ok(())
     }

@@ -8,21 +8,17 @@
 //! A value that is reissued gets a new dot, so a deletion of its *original* would be lost too. A
 //! reissued value names its original, which is in the feed with the previous incarnation number.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::EntryStore;
+use super::TracesMut;
 use crate::log::proto::{
     entry::{Collection, Entry},
     id::{Dot, FeedId, Position},
     map::{Change, Op},
     rows::Rows,
+    store::{Catalog, entry, map_ops, order},
 };
 
-/// Maximum size of the entries revoked at once that are remembered whole. Tests use a lower limit.
-const MAX_BYTES: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// How many reissues in a row a replica may have missed, and still recognize an original.
 const MAX_REISSUES: u64 = 8;
 
@@ -35,29 +31,6 @@ struct Step {
 }
 
 type Steps = BTreeMap<Dot, Step>;
-
-/// The entries that access control has just revoked.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Revoked {
-    pub(crate) feeds: BTreeSet<FeedId>,
-    pub(crate) entries: Vec<Entry>,
-    /// The feeds with entries that didn't fit in `entries`.
-    pub(crate) cut: BTreeSet<FeedId>,
-    bytes: usize,
-}
-
-impl Revoked {
-    pub(super) fn add(&mut self, entry: &Entry) {
-        self.feeds.insert(entry.header().feed());
-        let bytes = entry.header().encode().len() + entry.payload().as_bytes().len();
-        self.bytes = self.bytes.saturating_add(bytes);
-        if self.bytes <= MAX_BYTES {
-            self.entries.push(entry.clone());
-        } else {
-            self.cut.insert(entry.header().feed());
-        }
-    }
-}
 
 /// Operations that remove again what revoked operations had removed.
 #[derive(Debug, Default)]
@@ -74,21 +47,13 @@ pub(crate) struct Overwrites {
     pub(crate) cost: u32,
 }
 
-/// Returns an entry's operations on maps, sets, counters and registers, with their dots.
-pub(super) fn ops(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
-    let id = entry.header().id();
-    (0..).zip(entry.plain().ops()).filter_map(move |(index, (collection, bytes))| {
-        let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;
-        Some((id.dot(index), collection, op))
-    })
+/// Whether `new` has taken the place of the revoked feed `old`.
+pub(in crate::log) fn is_reissued_as(catalog: &Catalog, old: &FeedId, new: &FeedId) -> bool {
+    let reissues = new.incarnation.wrapping_sub(old.incarnation);
+    old.author == new.author && (1..=MAX_REISSUES).contains(&reissues) && catalog.holds_none_of(old)
 }
 
-impl<R: Rows> EntryStore<R> {
-    /// Returns what was revoked since the last call.
-    pub(crate) fn take_revoked(&mut self) -> Revoked {
-        mem::take(&mut self.revoked)
-    }
-
+impl<R: Rows> TracesMut<'_, R> {
     /// Returns the operations that are missing to uphold what remaining members wrote over revoked
     /// values. Reads all entries, as the rebuild of a map does, and again if there is such a write.
     pub(crate) fn overwrites(&mut self) -> Result<Overwrites, R::Error> {
@@ -176,26 +141,15 @@ impl<R: Rows> EntryStore<R> {
         for dot in dots {
             let is_known = |later| {
                 let incarnation = dot.feed.incarnation.wrapping_add(later);
-                self.known(&FeedId { incarnation, ..dot.feed }).is_some()
+                self.catalog.known(&FeedId { incarnation, ..dot.feed }).is_some()
             };
-            let is_reissued = self.holds_none_of(&dot.feed) && (1..=MAX_REISSUES).any(is_known);
+            let is_reissued =
+                self.catalog.holds_none_of(&dot.feed) && (1..=MAX_REISSUES).any(is_known);
             if is_reissued || self.is_offered(dot) || self.has_trace(collection, key, dot)? {
                 return Ok(true);
             }
         }
         Ok(false)
-    }
-
-    /// Whether `new` has taken the place of the revoked feed `old`.
-    pub(in crate::log) fn is_reissued_as(&self, old: &FeedId, new: &FeedId) -> bool {
-        let reissues = new.incarnation.wrapping_sub(old.incarnation);
-        old.author == new.author
-            && (1..=MAX_REISSUES).contains(&reissues)
-            && self.holds_none_of(old)
-    }
-
-    fn holds_none_of(&self, feed: &FeedId) -> bool {
-        self.known(feed).is_none_or(|known| known.feed().tips().is_empty())
     }
 
     /// Visits the operations on maps of all entries that take effect, and returns the cost.
@@ -204,13 +158,13 @@ impl<R: Rows> EntryStore<R> {
         mut visit: impl FnMut(&Collection, &[u8], Dot, Step) -> Result<(), R::Error>,
     ) -> Result<u32, R::Error> {
         let mut cost = 0_u32;
-        for found in self.order(Position::ZERO) {
+        for found in order(self.rows, Position::ZERO) {
             let (_, local, tip) = found?;
             cost = cost.saturating_add(1);
-            if self.counts(local, tip)?
-                && let Some(entry) = self.entry(local, tip)?
+            if self.catalog.counts(self.rows, local, tip)?
+                && let Some(entry) = entry(self.rows, local, tip)?
             {
-                for (dot, collection, op) in ops(&entry) {
+                for (dot, collection, op) in map_ops(&entry) {
                     cost = cost.saturating_add(1);
                     visit(collection, op.key(), dot, self.step_of(dot.feed, &op))?;
                 }
@@ -225,7 +179,7 @@ impl<R: Rows> EntryStore<R> {
         loop {
             feed.incarnation = feed.incarnation.wrapping_sub(1);
             match step.over.iter().rposition(|dot| dot.feed == feed) {
-                Some(at) if has_value && self.holds_none_of(&feed) => {
+                Some(at) if has_value && self.catalog.holds_none_of(&feed) => {
                     step.originals.push(step.over.remove(at));
                 }
                 _ => return step,

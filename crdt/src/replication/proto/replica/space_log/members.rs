@@ -1,54 +1,51 @@
-//! Applying access changes to feeds, peers and the local signers. See rules 10 to 12 of the
-//! [module](super).
+//! Applying access changes to feeds. See rules 10 and 12 of the [replica](super::super).
 
 use std::collections::BTreeSet;
 
-use aether_core::{PublicKey, SecretKey, Time};
+use aether_core::{PublicKey, Time};
 
-use super::{
-    Replica,
-    ingest::IngestError,
-    types::{Fault, WriteError},
-};
-use crate::log::proto::{
-    access::{FeedAdmission, FeedStatus, Refusal},
-    entry::{AccessOp, Authority, Checked, Draft, Entry, FeedPin, Header},
-    feed::{Placed, Shape},
-    frontier,
-    id::{EntryId, FeedId},
-    rows::Base,
-    space::Role,
-    time::Hybrid,
+use super::{Event, SpaceLog};
+use crate::{
+    log::proto::{
+        access::{Access, FeedAdmission, FeedStatus},
+        entry::{AccessOp, Authority, Checked, Entry, Header},
+        feed::{Placed, Shape},
+        frontier,
+        id::{EntryId, FeedId},
+        rows::Base,
+        space::Role,
+    },
+    replication::proto::replica::types::Fault,
 };
 
 /// Maximum number of received credentials that no entry has needed yet.
 const MAX_CREDENTIALS: usize = 256;
 
-/// A local signing key and the feed that it appends to.
-#[derive(Clone, Debug)]
-pub(super) struct Signer {
-    pub(super) key: SecretKey,
-    pub(super) feed: Option<FeedId>,
-    /// Whether the key has signed an entry since the replica was opened.
-    pub(super) has_written: bool,
-    /// The timestamp of the feed's last entry.
-    pub(super) last: Option<Hybrid>,
+/// What a member may do.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rights {
+    pub(crate) role: Option<Role>,
+    /// The role in its best grant, which is none for a keeper.
+    pub(crate) given: Option<Role>,
+    pub(crate) person: Option<PublicKey>,
 }
 
-impl Signer {
-    pub(super) const fn new(key: SecretKey, feed: Option<FeedId>) -> Self {
-        Self { key, feed, has_written: false, last: None }
+impl Rights {
+    pub(crate) fn of(member: &PublicKey, access: &Access) -> Self {
+        let role = access.role_of(member);
+        let best = access.grants(member).max_by_key(|grant| grant.role);
+        let (given, person) = best.map_or((role, None), |grant| (grant.role, grant.person));
+        Self { role, given, person }
     }
 
-    /// Retires the feed, so that the next entry starts a new one.
-    pub(super) const fn retire_feed(&mut self) {
-        (self.feed, self.last) = (None, None);
+    pub(crate) fn exceeds(&self, other: &Self) -> bool {
+        (self.role, self.given) > (other.role, other.given)
     }
 }
 
-impl<B: Base> Replica<B> {
+impl<B: Base> SpaceLog<B> {
     /// Loads the stored access operations and enforces the result, which usually changes nothing.
-    pub(super) fn load_access(&mut self) -> Result<(), B::Error> {
+    pub(crate) fn load_access(&mut self) -> Result<(), B::Error> {
         let headers: Vec<Checked<Header>> = self.store.operations().collect::<Result<_, _>>()?;
         let mut members = BTreeSet::new();
         for header in headers {
@@ -92,8 +89,8 @@ impl<B: Base> Replica<B> {
             self.await_pins(&member)?;
         }
         if is_changed {
-            self.admit_peers();
-            self.sealing.on_access_changed();
+            self.has_new_readers = true;
+            self.events.push(Event::AccessChanged);
         }
         self.store.activate_keys(&self.access, is_changed && self.genesis.is_private())
     }
@@ -150,8 +147,7 @@ impl<B: Base> Replica<B> {
                 gone
             }
         };
-        self.batch.feeds.insert(feed);
-        self.retire_if_revoked(feed);
+        self.on_status_applied(feed);
         let mut members: BTreeSet<PublicKey> =
             gone.iter().flat_map(|id| self.access.remove(id)).collect();
         members.extend(self.restore_set_aside(feed)?);
@@ -174,8 +170,10 @@ impl<B: Base> Replica<B> {
         if let Some(operation) = header.access() {
             // The admission check already confirmed that the operation is within the limits.
             members.extend(self.access.insert(header, authority).unwrap_or_default());
-            if let AccessOp::Discard { feed, runs } = operation {
-                self.discard(now, *feed, runs)?;
+            if let AccessOp::Discard { feed, runs } = operation
+                && self.store.discard(*feed, runs)?
+            {
+                self.upkeep.on_discard(now);
             }
         }
         let author = header.author();
@@ -190,34 +188,9 @@ impl<B: Base> Replica<B> {
             let gone = self.store.void(&other)?;
             members.extend(gone.iter().flat_map(|id| self.access.remove(id)));
             members.insert(author);
-            self.batch.feeds.insert(other);
-            self.retire_if_revoked(other);
+            self.on_status_applied(other);
         }
         self.enforce_access(members)
-    }
-
-    /// Whether access control admits an entry, given the operations known here.
-    pub(super) fn is_admitted(&self, header: &Header, authority: Authority) -> bool {
-        match self.access.admit(header, authority) {
-            Ok(()) => {}
-            Err(Refusal::Void(_) | Refusal::Beyond { .. } | Refusal::Full(_)) => return false,
-        }
-        header.number() > 1
-            || self.incarnations.judge(header.feed(), authority) != FeedAdmission::Surplus
-    }
-
-    /// Returns a feed's authority. If the header states a different one than the stored feed, rule
-    /// 12 decides.
-    pub(super) fn authority_of(&self, header: &Header) -> Option<Authority> {
-        // An empty feed may start under any authority: peers may never have seen its old header.
-        let known = self.store.known(&header.feed());
-        let known = known.filter(|known| !known.feed().tips().is_empty());
-        match (known.map(|known| known.authority()), header.authority()) {
-            (Some(known), Some(stated)) if known != stated => {
-                self.access.authority_of(header.feed(), [known, stated]).or(Some(known))
-            }
-            (known, stated) => known.or(stated),
-        }
     }
 
     /// Restarts a feed because an authentic first header states an authority that takes precedence.
@@ -231,7 +204,7 @@ impl<B: Base> Replica<B> {
         self.pinned.remove(&feed);
         let gone = self.store.void(&feed)?;
         self.store.write_by(&feed, authority)?;
-        self.batch.feeds.insert(feed);
+        self.news.feeds.insert(feed);
         // Dropping the feed also dropped its pinned chains, so re-evaluate its author.
         let mut members = BTreeSet::from([feed.author]);
         members.extend(gone.iter().flat_map(|id| self.access.remove(id)));
@@ -267,10 +240,10 @@ impl<B: Base> Replica<B> {
     }
 
     /// Handles a peer's credential for a feed that no replica retains any more.
-    pub(super) fn on_credential(&mut self, header: &[u8]) -> Result<(), IngestError<B::Error>> {
+    pub(crate) fn on_credential(&mut self, header: &[u8]) -> Result<(), Fault> {
         let header = Header::decode(header).map_err(|_| Fault::Malformed)?;
         if header.space() != self.space || header.number() != 1 {
-            return Err(Fault::Malformed.into());
+            return Err(Fault::Malformed);
         }
         self.cache_credential(header);
         Ok(())
@@ -288,117 +261,21 @@ impl<B: Base> Replica<B> {
         self.credentials.insert(header.feed(), header);
     }
 
-    /// Whether a peer may read the space.
-    pub(super) fn may_read(&self, peer: &PublicKey) -> bool {
-        !self.genesis.mode().restricts_reading() || self.access.role_of(peer).is_some()
+    /// Records that access control has changed a feed.
+    fn on_status_applied(&mut self, feed: FeedId) {
+        self.news.feeds.insert(feed);
+        if !self.is_open(&feed) {
+            self.events.push(Event::Closed(feed));
+        }
     }
 
-    /// Updates the read access of all sessions.
-    fn admit_peers(&mut self) {
-        for peer in self.sessions.keys().copied().collect::<Vec<_>>() {
-            let may_read = self.may_read(&peer);
-            if let Some(session) = self.sessions.get_mut(&peer) {
-                session.admit(may_read);
+    /// Call this before access control forgets the evicted entries.
+    fn note_evicted_removals(&mut self, gone: &[EntryId]) {
+        for id in gone {
+            if let Some(member) = self.access.removed_in(id) {
+                let rights = Rights::of(&member, &self.access);
+                self.events.push(Event::RemovalEvicted { feed: id.feed, member, rights });
             }
         }
-    }
-
-    /// Returns this node's role, which is owner if it has an owner's key.
-    pub fn own_role(&self) -> Option<Role> {
-        let keys = self.owner.iter().chain([&self.own]).map(|signer| signer.key.public());
-        keys.filter_map(|key| self.access.role_of(&key)).max()
-    }
-
-    /// Whether this node has an owner's key.
-    pub const fn owns(&self) -> bool {
-        self.owner.is_some()
-    }
-
-    /// Retires a local feed if its author may no longer extend it.
-    fn retire_if_revoked(&mut self, feed: FeedId) {
-        let Some(known) = self.store.known(&feed) else { return };
-        if self.access.standing(feed, known.authority()) == FeedStatus::Open {
-            return;
-        }
-        if self.own.feed == Some(feed) {
-            self.retire_own();
-        }
-        if let Some(owner) = self.owner.as_mut().filter(|owner| owner.feed == Some(feed)) {
-            owner.retire_feed();
-        }
-    }
-
-    /// Returns the authority of the local feed, whether existing or new.
-    pub(super) fn own_authority(&self, own: FeedId) -> Result<Authority, WriteError> {
-        if let Some(known) = self.store.known(&own).filter(|known| !known.feed().tips().is_empty())
-        {
-            return Ok(known.authority());
-        }
-        self.access.authority_for(own).ok_or(WriteError::NotGranted)
-    }
-
-    pub(super) fn sign_all(
-        &mut self,
-        now: Time,
-        token: u64,
-        feed: FeedId,
-        operations: Vec<AccessOp>,
-    ) -> Result<(), B::Error> {
-        let outcome = self.sign_access(now, feed, operations)?;
-        self.answer(token, outcome);
-        Ok(())
-    }
-
-    /// Signs access operations, and returns the last entry.
-    pub(super) fn sign_access(
-        &mut self,
-        now: Time,
-        feed: FeedId,
-        operations: Vec<AccessOp>,
-    ) -> Result<Result<Option<EntryId>, WriteError>, B::Error> {
-        let mut last = None;
-        for operation in operations {
-            let mut draft = Draft::new();
-            draft.access(operation);
-            let written = match self.owner.as_ref().is_some_and(|signer| signer.feed == Some(feed))
-            {
-                true => self.draft_as_owner(now, draft)?,
-                false => self.draft(now, draft, &[])?,
-            };
-            match written {
-                Ok(id) => last = Some(id),
-                Err(why) => return Ok(Err(why)),
-            }
-        }
-        Ok(Ok(last))
-    }
-
-    /// Returns the feed and the authority for signing access changes.
-    pub(super) fn access_feed(&mut self, now: Time) -> Result<(FeedId, Authority), WriteError> {
-        if self.owner.is_some() {
-            return Ok((self.owners_feed(now), Authority::Genesis));
-        }
-        let own = self.own_feed(now);
-        let authority = self.own_authority(own)?;
-        let rank = self.access.rank(own, authority);
-        let best = self.access.role_of(&self.own.key.public());
-        if rank.is_ok_and(|rank| best > Some(rank)) {
-            // A member promoted to admin starts a feed of that rank.
-            self.retire_own();
-            let own = self.own_feed(now);
-            return Ok((own, self.own_authority(own)?));
-        }
-        Ok((own, authority))
-    }
-
-    /// Returns the retained tips of all of a member's feeds.
-    pub(super) fn tips_of(&self, member: &PublicKey) -> Vec<FeedPin> {
-        let feeds = self.store.catalog().of(member).filter_map(|feed| self.store.known(&feed));
-        let pins = feeds.flat_map(|known| {
-            let incarnation = known.id().incarnation;
-            let tips = known.feed().tips().into_iter();
-            tips.map(move |tip| FeedPin { incarnation, number: tip.number, hash: tip.hash })
-        });
-        pins.collect()
     }
 }

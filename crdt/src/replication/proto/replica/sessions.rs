@@ -1,0 +1,161 @@
+//! The [sessions](super::session) of a replica, one per peer.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
+
+use aether_core::{PublicKey, Time};
+
+use super::{
+    Warning,
+    outbox::Outbox,
+    session::{Context, Session, SessionId},
+    signers::Signers,
+    space_log::SpaceLog,
+};
+use crate::log::proto::{id::FeedId, rows::Base};
+
+#[derive(Clone, Debug)]
+pub(super) struct Sessions {
+    by_peer: BTreeMap<PublicKey, Session>,
+    max: usize,
+    /// Number of sessions started so far.
+    started: u64,
+}
+
+impl Sessions {
+    pub(super) const fn new(max: usize) -> Self {
+        Self { by_peer: BTreeMap::new(), max, started: 0 }
+    }
+
+    pub(super) fn get(&self, peer: &PublicKey) -> Option<&Session> {
+        self.by_peer.get(peer)
+    }
+
+    pub(super) fn get_mut(&mut self, peer: &PublicKey) -> Option<&mut Session> {
+        self.by_peer.get_mut(peer)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Session> {
+        self.by_peer.values()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Session> {
+        self.by_peer.values_mut()
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = PublicKey> {
+        self.by_peer.keys().copied()
+    }
+
+    /// Returns the peers that have synced each of these own feeds up to its number.
+    pub(super) fn holders_of(
+        &self,
+        tops: &BTreeMap<FeedId, u64>,
+    ) -> impl Iterator<Item = PublicKey> {
+        self.by_peer.iter().filter_map(move |(peer, session)| {
+            tops.iter().all(|(feed, top)| session.holds(feed, *top)).then_some(*peer)
+        })
+    }
+
+    /// Returns the problems with peers that may read.
+    pub(super) fn problems<B: Base>(
+        &self,
+        log: &SpaceLog<B>,
+        signers: &Signers,
+        has_role: bool,
+    ) -> Vec<Warning> {
+        let mut problems = Vec::new();
+        for (peer, session) in self.by_peer.iter().filter(|(_, session)| session.may_read()) {
+            // Without a role, differences need no other explanation.
+            if has_role {
+                problems.extend(session.problem(signers, log.incarnations().has_late()));
+            }
+            if session.is_older() {
+                problems.push(Warning::Older { peer: *peer });
+            }
+        }
+        problems
+    }
+
+    /// Starts a session, in place of any earlier one with the peer.
+    pub(super) fn start<B: Base>(&mut self, cx: &mut Context<'_, B>, peer: PublicKey, opens: bool) {
+        if self.by_peer.len() >= self.max && !self.by_peer.contains_key(&peer) {
+            return cx.outbox.close(peer, None);
+        }
+        self.started += 1;
+        let mut session = Session::new(cx.now, (peer, self.started), cx.log.may_read(&peer));
+        if opens {
+            session.send_hello(cx);
+        }
+        self.by_peer.insert(peer, session);
+    }
+
+    pub(super) fn remove(&mut self, peer: &PublicKey) {
+        self.by_peer.remove(peer);
+    }
+
+    pub(super) fn close_all(&mut self, outbox: &mut Outbox) {
+        mem::take(&mut self.by_peer).into_keys().for_each(|peer| outbox.close(peer, None));
+    }
+
+    /// Updates who may read.
+    pub(super) fn admit<B: Base>(&mut self, log: &SpaceLog<B>) {
+        for (peer, session) in &mut self.by_peer {
+            session.admit(log.may_read(peer));
+        }
+    }
+
+    /// Schedules a hello to announce entries that aren't pushed, which peers may not have yet.
+    pub(super) fn announce<B: Base>(&mut self, cx: &mut Context<'_, B>) {
+        let due = cx.next_announcement();
+        self.iter_mut().for_each(|session| session.compare_by(due));
+    }
+
+    /// Starts a comparison with a peer, unless one is in progress.
+    pub(super) fn compare_now<B: Base>(&mut self, cx: &mut Context<'_, B>, peer: &PublicKey) {
+        let Some(session) = self.by_peer.get_mut(peer) else { return };
+        session.compare_by(cx.now);
+        if !session.tick(cx) {
+            self.remove(peer);
+        }
+    }
+
+    /// Acknowledges entries that are synced, each only in the session that carried it.
+    pub(super) fn acknowledge(&mut self, entries: &[(SessionId, u64)], outbox: &mut Outbox) {
+        let mut peers = BTreeSet::new();
+        for (id @ (peer, _), n) in entries {
+            if let Some(session) = self.get_mut(peer).filter(|session| session.id() == *id) {
+                session.resolve(*n, true);
+                peers.insert(*peer);
+            }
+        }
+        // One acknowledgement covers everything that one sync made durable.
+        for peer in peers {
+            self.by_peer.entry(peer).and_modify(|session| session.acknowledge(outbox));
+        }
+    }
+
+    /// Sends what has just been synced, and makes sure that each session compares again.
+    pub(super) fn on_synced<B: Base>(
+        &mut self,
+        cx: &mut Context<'_, B>,
+        is_all_synced: bool,
+    ) -> Result<(), B::Error> {
+        let due = cx.next_idle_hello();
+        self.iter_mut().try_for_each(|session| {
+            session.wake(cx.now, due, is_all_synced);
+            session.pump(cx)
+        })
+    }
+
+    pub(super) fn tick<B: Base>(&mut self, cx: &mut Context<'_, B>) {
+        self.by_peer.retain(|_, session| session.tick(cx));
+    }
+
+    /// Returns when [`tick`](Self::tick) has work.
+    pub(super) fn due(&self) -> Option<Time> {
+        self.iter().map(Session::deadline).filter(|at| *at < Time::MAX).min()
+    }
+}
