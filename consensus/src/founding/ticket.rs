@@ -4,15 +4,15 @@ use std::{fmt, str::FromStr};
 
 use aether_core::{
     Domain,
+    envelope::{Checksum, Envelope, EnvelopeError},
     wire::{Reader, Writer},
 };
 use aether_light::Genesis;
 use aether_mesh::{Closed, Multiaddr, Node};
-use data_encoding::BASE32_NOPAD;
 
 use super::proto::Draft;
 
-const CHECKSUM: Domain = Domain::new("aether 2026-12 group ticket v1");
+const CHECKSUM: Checksum = Checksum::OfBytes(Domain::new("aether 2026-12 group ticket v1"), 4);
 pub(crate) const PREFIX: &str = "group-";
 /// The maximum number of seeds in a ticket.
 const MAX_SEEDS: usize = 8;
@@ -62,9 +62,9 @@ impl Ticket {
         Ok(Self::new(target, seeds_of(node).await?))
     }
 
-    /// Parses a ticket from its text form, ignoring case.
+    /// Parses a ticket from its text form, ignoring case and line breaks.
     pub fn decode(text: &str) -> Result<Self, TicketError> {
-        let bytes = unseal(PREFIX, text)?;
+        let bytes = fields_of(PREFIX, text)?;
         read(&mut Reader::new(&bytes)).ok_or(TicketError::Malformed)
     }
 }
@@ -102,7 +102,7 @@ pub(crate) fn write(ticket: &Ticket) -> Result<Writer, fmt::Error> {
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&seal(PREFIX, &write(self)?.finish()))
+        f.write_str(&to_text(PREFIX, &write(self)?.finish()))
     }
 }
 
@@ -132,23 +132,17 @@ pub(crate) fn read_seeds(reader: &mut Reader<'_>) -> Option<Vec<Multiaddr>> {
 }
 
 /// Returns a ticket's text: the prefix, then the version, the fields and the checksum in base32.
-pub(crate) fn seal(prefix: &str, fields: &[u8]) -> String {
-    let mut bytes = [&[1], fields].concat();
-    let check = CHECKSUM.hash(&bytes);
-    bytes.extend_from_slice(&check.as_bytes()[..4]);
-    format!("{prefix}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+pub(crate) fn to_text(prefix: &'static str, fields: &[u8]) -> String {
+    Envelope::new(prefix, CHECKSUM).encode(&[&[1], fields].concat())
 }
 
-/// Returns the fields in a ticket's text, ignoring case.
-pub(crate) fn unseal(prefix: &str, text: &str) -> Result<Vec<u8>, TicketError> {
-    let text = text.trim().to_ascii_lowercase();
-    let upper = text.strip_prefix(prefix).ok_or(TicketError::BadPrefix)?.to_ascii_uppercase();
-    let bytes = BASE32_NOPAD.decode(upper.as_bytes()).map_err(|_| TicketError::Malformed)?;
-    let (front, check) = bytes.split_last_chunk::<4>().ok_or(TicketError::Malformed)?;
-    if CHECKSUM.hash(front).as_bytes().first_chunk() != Some(check) {
-        return Err(TicketError::Malformed);
-    }
-    match front {
+/// Returns the fields in a ticket's text.
+pub(crate) fn fields_of(prefix: &'static str, text: &str) -> Result<Vec<u8>, TicketError> {
+    let bytes = Envelope::new(prefix, CHECKSUM).decode(text).map_err(|error| match error {
+        EnvelopeError::OtherKind => TicketError::BadPrefix,
+        EnvelopeError::Torn => TicketError::Malformed,
+    })?;
+    match &bytes[..] {
         [1, fields @ ..] => Ok(fields.to_vec()),
         [version, ..] => Err(TicketError::Version { version: *version }),
         [] => Err(TicketError::Malformed),

@@ -31,7 +31,7 @@ use std::{
     time::Duration,
 };
 
-use aether_core::PublicKey;
+use aether_core::{PublicKey, backoff::Backoff};
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
 use aether_task::JoinSet;
@@ -80,7 +80,8 @@ const MAX_PROBES: usize = 16;
 /// The time that a connected node has to answer a search for members.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The initial and maximum reconnection delay.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 pub(super) fn frame(kind: u8, bytes: &[u8]) -> Bytes {
     [&[kind], bytes].concat().into()
@@ -259,7 +260,8 @@ impl Dialer {
     /// Keeps reconnecting to a validator for as long as this node is the dialing side, then returns
     /// the validator's id. An open link survives a change of the validator set.
     async fn run(self) -> Option<PeerId> {
-        let (mut wait, mut number) = (BACKOFF.0, 0);
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
+        let mut number = 0;
         let opens = || {
             let targets = self.targets.borrow();
             peers_to_dial(&targets.validators, &self.me).any(|peer| peer == self.peer)
@@ -271,16 +273,17 @@ impl Dialer {
                     let opened = now();
                     let has_spoken = run_link(stream, number, self.inbound.clone()).await;
                     // A member with too many followers takes the stream, and closes it at once.
-                    if has_spoken || opened.elapsed() > BACKOFF.1 {
-                        wait = BACKOFF.0;
+                    if has_spoken || opened.elapsed() > MAX_BACKOFF {
+                        backoff.reset();
                     }
                 }
                 Err(error) => {
                     tracing::debug!(peer = %self.peer, %error, "failed to connect to a member");
                 }
             }
-            let is_back = timeout(wait, reconnected(&self.node, self.peer)).await.is_ok();
-            wait = if is_back { BACKOFF.0 } else { (wait * 2).min(BACKOFF.1) };
+            if timeout(backoff.next_delay(), reconnected(&self.node, self.peer)).await.is_ok() {
+                backoff.reset();
+            }
         }
         Some(self.peer)
     }
@@ -311,7 +314,7 @@ impl Dialer {
             if !connections.is_empty() || self.node.config().seeds.is_empty() || now() >= deadline {
                 return Some(connections.iter().map(|open| open.peer).collect());
             }
-            tokio::time::sleep(BACKOFF.0).await;
+            tokio::time::sleep(MIN_BACKOFF).await;
         }
     }
 
@@ -330,7 +333,7 @@ impl Dialer {
                     run_link(stream, 0, self.inbound.clone()).await;
                 }
             }
-            tokio::time::sleep(BACKOFF.1).await;
+            tokio::time::sleep(MAX_BACKOFF).await;
         }
         None
     }

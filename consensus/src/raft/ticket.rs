@@ -10,7 +10,7 @@ use aether_light::GroupId;
 use aether_mesh::Multiaddr;
 
 use super::error::OpenError;
-use crate::founding::ticket::{TicketError, read_seeds, seal, unseal, write_seeds};
+use crate::founding::ticket::{TicketError, fields_of, read_seeds, to_text, write_seeds};
 
 const PREFIX: &str = "raft-";
 const ID: Domain = Domain::new("aether 2026-12 raft group id v1");
@@ -133,7 +133,7 @@ impl fmt::Display for Ticket {
         let mut writer = Writer::default();
         self.invitation.write(writer.array(self.mesh.as_hash().as_bytes()));
         write_seeds(&mut writer, &self.seeds);
-        f.write_str(&seal(PREFIX, &writer.finish()))
+        f.write_str(&to_text(PREFIX, &writer.finish()))
     }
 }
 
@@ -141,7 +141,7 @@ impl FromStr for Ticket {
     type Err = OpenError;
 
     fn from_str(text: &str) -> Result<Self, OpenError> {
-        let bytes = unseal(PREFIX, text).map_err(|error| match error {
+        let bytes = fields_of(PREFIX, text).map_err(|error| match error {
             TicketError::BadPrefix => OpenError::NoTicket,
             error => OpenError::Ticket(error),
         })?;

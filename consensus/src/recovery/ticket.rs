@@ -24,12 +24,12 @@ pub struct PinnedTicket {
 }
 
 impl PinnedTicket {
-    /// Parses a ticket from its text form, ignoring case.
+    /// Parses a ticket from its text form, ignoring case and line breaks.
     ///
     /// # Errors
     /// The text is not a whole ticket of a group.
     pub fn decode(text: &str) -> Result<Self, TicketError> {
-        let bytes = ticket::unseal(PREFIX, text)?;
+        let bytes = ticket::fields_of(PREFIX, text)?;
         let mut reader = Reader::new(&bytes);
         let mut pinned = Self::from(ticket::read(&mut reader).ok_or(TicketError::Malformed)?);
         if let Some(Ok(group)) = pinned.genesis().map(Genesis::id)
@@ -127,6 +127,6 @@ impl fmt::Display for PinnedTicket {
         if self.checkpoint != Checkpoint::default() {
             self.checkpoint.write(&mut writer);
         }
-        f.write_str(&ticket::seal(PREFIX, &writer.finish()))
+        f.write_str(&ticket::to_text(PREFIX, &writer.finish()))
     }
 }

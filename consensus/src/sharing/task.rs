@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use aether_core::PublicKey;
+use aether_core::{PublicKey, backoff::Backoff};
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Clock, Node, identity::peer_id};
 use aether_task::spawn_blocking;
@@ -233,21 +233,21 @@ impl Streams<'_> {
     }
 
     async fn dial(&self, key: PublicKey) {
-        let mut backoff = MIN_BACKOFF;
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             if let Some(line) = Line::open(self.node, key, &self.link_id).await {
                 self.state.send_modify(|state| state.rounds.on_stream(&key, true));
                 self.carry(line, false).await;
             }
             self.state.send_modify(|state| state.rounds.on_stream(&key, false));
+            let delay = backoff.next_delay();
             let pause = async {
-                tokio::join!(sleep(MIN_BACKOFF), timeout(backoff, self.returned.notified()))
+                tokio::join!(sleep(MIN_BACKOFF), timeout(delay, self.returned.notified()))
             };
-            let next = tokio::select! {
-                _ = pause => (backoff * 2).min(MAX_BACKOFF),
-                () = reconnected(self.node, peer_id(&key)) => MIN_BACKOFF,
-            };
-            backoff = next;
+            tokio::select! {
+                _ = pause => {}
+                () = reconnected(self.node, peer_id(&key)) => backoff.reset(),
+            }
         }
     }
 

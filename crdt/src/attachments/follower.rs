@@ -4,6 +4,7 @@
 
 use std::{sync::Mutex, time::Duration};
 
+use aether_core::backoff::Backoff;
 use aether_mesh::{Clock, PeerId, blobs::Circle as _};
 use futures::{StreamExt as _, stream};
 use tokio::time::{sleep, timeout};
@@ -101,8 +102,9 @@ async fn keep_fetching(files: &Files) {
 
 /// Returns once no file is wanted.
 async fn fetch_all(files: &Files) {
-    let mut delay = FIRST_RETRY;
+    let mut backoff = Backoff::new(FIRST_RETRY, MAX_RETRY);
     loop {
+        let delay = backoff.next_delay();
         let peers = files.members().peers().await;
         let freed = files.disk().ledger().freed();
         let mut failures = Failures::default();
@@ -117,10 +119,9 @@ async fn fetch_all(files: &Files) {
         }
         let interval = (delay / 8).clamp(FIRST_RETRY / 2, MAX_PAUSE);
         let freed = failures.is_local().then_some(freed);
-        delay = match timeout(delay, news(files, peers, freed, interval)).await {
-            Ok(()) => FIRST_RETRY,
-            Err(_) => MAX_RETRY.min(delay * 2),
-        };
+        if timeout(delay, news(files, peers, freed, interval)).await.is_ok() {
+            backoff.reset();
+        }
     }
 }
 

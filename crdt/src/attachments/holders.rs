@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use aether_core::BlobId;
+use aether_core::{BlobId, backoff::Backoff};
 use aether_mesh::{PeerId, blobs::Circle as _};
 use futures::{StreamExt as _, stream};
 use tokio::{
@@ -24,9 +24,8 @@ use crate::replication::{WriteFailed, proto::replica::WriteError};
 
 /// Number of peers that are asked at a time.
 const MAX_ASKING: usize = 16;
-/// The first and the longest delay before a caller that waits asks again.
-const FIRST_DELAY: Duration = Duration::from_millis(100);
-const MAX_DELAY: Duration = Duration::from_secs(2);
+/// The delays before a caller that waits asks again.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// Returns how long an answer may take. Verifying gets a second more for each MiB.
 pub(super) fn patience(request: &Request) -> Duration {
@@ -86,13 +85,12 @@ impl Files {
     /// Waits for a peer that has a file. Returns `None` if this node has it.
     pub(super) async fn find(&self, file: &Attachment, limit: Duration) -> Result<Option<PeerId>> {
         let search = async {
-            let mut delay = FIRST_DELAY;
+            let mut backoff = BACKOFF;
             while self.holding(file) == Holding::Missing {
                 if let Some(peer) = self.holder(file).await {
                     return Some(peer);
                 }
-                sleep(delay).await;
-                delay = MAX_DELAY.min(delay * 2);
+                sleep(backoff.next_delay()).await;
             }
             None
         };
@@ -114,7 +112,7 @@ impl Files {
     pub(super) async fn synced(&self, nodes: usize) -> Result<()> {
         let own = self.blocking(Self::own).await?.into_iter();
         let mut waiting: BTreeMap<_, _> = own.map(|file| (file, BTreeSet::new())).collect();
-        let mut delay = FIRST_DELAY;
+        let mut backoff = BACKOFF;
         loop {
             let files: Vec<(BlobId, u64)> = waiting.keys().copied().collect();
             for some in files.chunks(MAX_ASKED) {
@@ -131,8 +129,7 @@ impl Files {
             if !self.members().has_role().await {
                 return Err(WriteFailed::Refused(WriteError::NotGranted).into());
             }
-            sleep(delay).await;
-            delay = MAX_DELAY.min(delay * 2);
+            sleep(backoff.next_delay()).await;
             let still_named = move |files: &Self| {
                 let mut named = BTreeMap::new();
                 files.visit(|file| {

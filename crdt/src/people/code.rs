@@ -12,10 +12,10 @@
 
 use aether_core::{
     Domain, Hash, PublicKey,
+    envelope::{Checksum, Envelope, EnvelopeError},
     wire::{Reader, Writer},
 };
 use aether_mesh::{Multiaddr, Node, identity};
-use data_encoding::BASE32_NOPAD;
 
 use super::{
     error::{PeopleError, Result},
@@ -42,15 +42,8 @@ impl Purpose {
         }
     }
 
-    /// Returns what follows the prefix, whatever a mail program has put in between.
-    pub(super) fn body_of(self, text: &str) -> Option<String> {
-        let text =
-            text.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-', "");
-        text.to_ascii_lowercase().strip_prefix(self.prefix()).map(str::to_ascii_uppercase)
-    }
-
-    fn checksum(self, bytes: &[u8]) -> [u8; 4] {
-        start_of(&CHECK.hasher().update(self.prefix().as_bytes()).update(bytes).finish())
+    const fn envelope(self) -> Envelope {
+        Envelope::new(self.prefix(), Checksum::OfPrefixAndBytes(CHECK, 4))
     }
 }
 
@@ -97,27 +90,24 @@ impl Code {
             }
             writer.bytes16(address.as_ref());
         }
-        let mut bytes = writer.finish();
-        bytes.extend(purpose.checksum(&bytes));
-        let text = purpose.prefix().to_owned() + &BASE32_NOPAD.encode(&bytes).to_ascii_lowercase();
-        Ok((text, hash_secret(&secret)))
+        Ok((purpose.envelope().encode(&writer.finish()), hash_secret(&secret)))
     }
 
     /// Parses a code that this node is to redeem.
     pub(super) fn parse(node: &Node, purpose: Purpose, text: &str) -> Result<Self> {
-        let body = purpose.body_of(text).ok_or(PeopleError::OtherCode(purpose.prefix()))?;
-        let code = Self::decode(purpose, &body).ok_or(PeopleError::TornCode)?;
+        let bytes = purpose.envelope().decode(text).map_err(|error| match error {
+            EnvelopeError::OtherKind => PeopleError::OtherCode(purpose.prefix()),
+            EnvelopeError::Torn => PeopleError::TornCode,
+        })?;
+        let code = Self::decode(purpose, &bytes).ok_or(PeopleError::TornCode)?;
         if code.mesh != start_of(node.mesh().as_hash()) {
             return Err(PeopleError::OtherMesh(node.config().genesis.name().to_owned()));
         }
         if code.issuer == node.secret_key().public() { Err(PeopleError::OwnCode) } else { Ok(code) }
     }
 
-    fn decode(purpose: Purpose, body: &str) -> Option<Self> {
-        let bytes = BASE32_NOPAD.decode(body.as_bytes()).ok()?;
-        let is_intact = |(front, check): &(&[u8], &[u8; 4])| purpose.checksum(front) == **check;
-        let (front, _) = bytes.split_last_chunk().filter(is_intact)?;
-        let mut reader = Reader::new(front.strip_prefix(&[1])?);
+    fn decode(purpose: Purpose, bytes: &[u8]) -> Option<Self> {
+        let mut reader = Reader::new(bytes.strip_prefix(&[1])?);
         let mesh = reader.array().ok()?;
         let issuer = PublicKey::from_bytes(reader.array().ok()?);
         issuer.check().ok()?;

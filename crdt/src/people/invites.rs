@@ -153,10 +153,10 @@ impl Space {
 impl People {
     /// Redeems an invite, and returns the ticket of its space. Returns `None` for any other text.
     pub(crate) async fn redeem(&self, text: &str) -> Result<Option<Ticket>> {
-        if Purpose::Invite.body_of(text).is_none() {
-            return Ok(None);
-        }
-        let code = Code::parse(&self.driver.node, Purpose::Invite, text)?;
+        let code = match Code::parse(&self.driver.node, Purpose::Invite, text) {
+            Err(PeopleError::OtherCode(_)) => return Ok(None),
+            code => code?,
+        };
         let card = self.own().ok().map(|known| known.profile.card.clone());
         match self.call_issuer(&code, &Request::Redeem(code.secret, card)).await? {
             Reply::Ticket(ticket) => Ok(Some(Ticket::decode(&ticket).map_err(OpenError::from)?)),

@@ -4,15 +4,17 @@ use std::fmt;
 
 use aether_core::{
     Domain,
+    envelope::{Checksum, Envelope, EnvelopeError},
     wire::{Reader, Writer},
 };
 use aether_mesh::{Multiaddr, PeerId, access};
-use data_encoding::{BASE32_NOPAD, HEXLOWER};
+use data_encoding::HEXLOWER;
 
 use crate::log::proto::space::Genesis;
 
 const CHECK: Domain = Domain::new("aether 2026-11 space ticket v1");
 const PREFIX: &str = "space-";
+const ENVELOPE: Envelope = Envelope::new(PREFIX, Checksum::OfBytes(CHECK, 4));
 /// Maximum number of seeds in a ticket.
 const MAX_SEEDS: usize = 8;
 /// Bytes of the mesh's id in a ticket, and maximum bytes of its name.
@@ -92,20 +94,16 @@ impl Ticket {
         self.seeds.iter().find_map(|seed| seed.to_string().rsplit_once("/p2p/")?.1.parse().ok())
     }
 
-    /// Parses a ticket from its displayed form, ignoring case.
+    /// Parses a ticket from its displayed form, ignoring case and line breaks.
     ///
     /// # Errors
     /// The text isn't a ticket, or is incomplete.
     pub fn decode(text: &str) -> Result<Self, TicketError> {
-        let text = text.trim().to_ascii_lowercase();
-        let text = text.strip_prefix(PREFIX).ok_or(TicketError::Other)?;
-        let upper = text.to_ascii_uppercase();
-        let bytes = BASE32_NOPAD.decode(upper.as_bytes()).map_err(|_| TicketError::Torn)?;
-        let (front, check) = bytes.split_last_chunk::<4>().ok_or(TicketError::Torn)?;
-        if CHECK.hash(front).as_bytes().first_chunk() != Some(check) {
-            return Err(TicketError::Torn);
-        }
-        let mut reader = Reader::new(front);
+        let bytes = ENVELOPE.decode(text).map_err(|error| match error {
+            EnvelopeError::OtherKind => TicketError::Other,
+            EnvelopeError::Torn => TicketError::Torn,
+        })?;
+        let mut reader = Reader::new(&bytes);
         match reader.u8() {
             Ok(1) => {}
             Ok(version) => return Err(TicketError::Version { version }),
@@ -188,10 +186,7 @@ impl fmt::Display for Ticket {
         if let Some(mesh) = &self.mesh {
             writer.array(&mesh.id).u8(mesh.len).slice(mesh.name().as_bytes());
         }
-        let mut bytes = writer.finish();
-        let check = CHECK.hash(&bytes);
-        bytes.extend_from_slice(&check.as_bytes()[..4]);
-        write!(f, "{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+        f.write_str(&ENVELOPE.encode(&writer.finish()))
     }
 }
 
@@ -268,7 +263,7 @@ mod tests {
         let mesh = access::Genesis::open("home").unwrap();
         let decode = |text: String| {
             let text = text[PREFIX.len()..].to_ascii_uppercase();
-            BASE32_NOPAD.decode(text.as_bytes()).unwrap()
+            data_encoding::BASE32_NOPAD.decode(text.as_bytes()).unwrap()
         };
         let (new, old) =
             (decode(ticket().of_mesh(&mesh).to_string()), decode(ticket().to_string()));

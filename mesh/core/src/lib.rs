@@ -27,9 +27,13 @@
 //! assert!(alice.public().verify(&GREETING.hash(b"hullo"), &signature).is_err());
 //! ```
 
+#[doc(hidden)]
+pub mod backoff;
 mod blob_id;
 #[doc(hidden)]
 pub mod copy;
+#[doc(hidden)]
+pub mod envelope;
 mod hash;
 mod key;
 pub mod merkle;

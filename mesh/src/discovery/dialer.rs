@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-use aether_core::Time;
+use aether_core::{Time, backoff::Backoff};
 use libp2p::{Multiaddr, PeerId};
 use rand_chacha::{
     ChaCha12Rng,
@@ -85,7 +85,7 @@ pub(crate) struct Dialer {
 
 #[derive(Debug, Default)]
 struct Seed {
-    backoff: Backoff,
+    backoff: Retry,
     /// The peer that last answered at this address.
     peer: Option<PeerId>,
 }
@@ -93,7 +93,7 @@ struct Seed {
 #[derive(Debug, Default)]
 struct Candidate {
     addresses: Vec<Multiaddr>,
-    backoff: Backoff,
+    backoff: Retry,
     /// The addresses supplied as seeds, newest first.
     seeded: Vec<Multiaddr>,
     deferred_until: Time,
@@ -110,14 +110,14 @@ impl Candidate {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Backoff {
+struct Retry {
     failures: u32,
     until: Time,
     /// The end of the shorter backoff that applies while no peer is connected.
     isolated_until: Time,
 }
 
-impl Backoff {
+impl Retry {
     fn has_elapsed(&self, now: Time, is_isolated: bool) -> bool {
         self.until <= now || (is_isolated && self.isolated_until <= now)
     }
@@ -203,7 +203,7 @@ impl Dialer {
             return false;
         }
         // Try a new address immediately and first: it is the most likely to work.
-        candidate.backoff = Backoff::default();
+        candidate.backoff = Retry::default();
         candidate.addresses.insert(0, address);
         let mut others = 0..MAX_ADDRESSES;
         candidate.addresses.retain(|it| candidate.seeded.contains(it) || others.next().is_some());
@@ -238,7 +238,7 @@ impl Dialer {
         self.dialing.remove(&peer);
         self.connected.insert(peer);
         if let Some(candidate) = self.candidates.get_mut(&peer) {
-            candidate.backoff = Backoff::default();
+            candidate.backoff = Retry::default();
             candidate.was_connected = true;
         }
     }
@@ -247,7 +247,7 @@ impl Dialer {
     pub(crate) fn reset_backoff(&mut self) {
         let waits = self.candidates.values_mut().map(|candidate| &mut candidate.backoff);
         for wait in waits.chain(self.seeds.values_mut().map(|seed| &mut seed.backoff)) {
-            *wait = Backoff::default();
+            *wait = Retry::default();
         }
     }
 
@@ -366,12 +366,12 @@ impl Dialer {
     }
 }
 
-fn back_off(wait: Backoff, now: Time, config: &Config, rng: &mut ChaCha12Rng) -> Backoff {
+fn back_off(wait: Retry, now: Time, config: &Config, rng: &mut ChaCha12Rng) -> Retry {
     let failures = wait.failures.saturating_add(1);
-    let full = config.base.saturating_mul(1 << failures.min(16)).min(config.max_wait);
+    let full = Backoff::new(config.base, config.max_wait).nth(failures);
     let jitter = 0.5 * (rng.next_u32() as f64 / u32::MAX as f64);
     let after = |wait: Duration| now + wait.mul_f64(1.0 - jitter);
-    Backoff { failures, until: after(full), isolated_until: after(full.min(config.isolated_wait)) }
+    Retry { failures, until: after(full), isolated_until: after(full.min(config.isolated_wait)) }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use aether_core::Time;
+use aether_core::{Time, backoff::Backoff};
 use libp2p::{Multiaddr, PeerId, core::transport::ListenerId};
 
 use super::split_peer;
@@ -19,8 +19,7 @@ use super::split_peer;
 const MAX_DISCOVERED: usize = 2;
 /// Maximum relays tracked.
 const MAX_KNOWN: usize = 64;
-const MIN_BACKOFF: Duration = Duration::from_secs(5);
-const MAX_BACKOFF: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
 
 #[derive(Debug, Default)]
 pub(crate) struct Relays {
@@ -106,8 +105,7 @@ impl Relays {
     pub(crate) fn on_refused(&mut self, now: Time, address: &Multiaddr) {
         if let Some(relay) = self.known.get_mut(address) {
             relay.listener = None;
-            let wait = MIN_BACKOFF.saturating_mul(1 << relay.failures.min(16));
-            relay.until = now + wait.min(MAX_BACKOFF);
+            relay.until = now + BACKOFF.nth(relay.failures);
             relay.failures = relay.failures.saturating_add(1);
         }
     }

@@ -46,7 +46,7 @@ use self::{
     external_addresses::ExternalState,
     providers::{Records, Searches},
     tcp_dials::TcpDial,
-    upgrade::Backoff,
+    upgrade::Attempt,
 };
 pub use self::{
     relaying::CircuitLimits,
@@ -171,7 +171,7 @@ struct Peer {
     /// Number of failed hole punches, and the time of the last.
     failed_punches: Option<(u32, Time)>,
     /// The next attempt at a direct connection, while all connections are relayed.
-    upgrade: Option<Backoff>,
+    upgrade: Option<Attempt>,
 }
 
 #[derive(Debug)]

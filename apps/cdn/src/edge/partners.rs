@@ -6,10 +6,12 @@
 
 use std::{collections::BTreeMap, fmt, ops::Bound, str::FromStr};
 
-use aether_core::Domain;
+use aether_core::{
+    Domain,
+    envelope::{Checksum, Envelope},
+};
 use aether_crdt::{Map, Space};
 use aether_mesh::{Call, CallFailed, Failure as Refusal, Multiaddr, Node, PeerId, services::Code};
-use data_encoding::BASE32_NOPAD;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -20,6 +22,7 @@ use crate::{body::Failure, cache::EdgeCache};
 
 const PROOF: Domain = Domain::new("aether 2026-12 cdn partner proof v1");
 const CHECK: Domain = Domain::new("aether 2026-12 cdn partner ticket v1");
+const ENVELOPE: Envelope = Envelope::new(PartnerTicket::PREFIX, Checksum::OfBytes(CHECK, 4));
 /// Key prefix of the rows that hold partners. The rest of the key is the name.
 pub(super) const PARTNER: &str = "partner ";
 const MAX_NAME: usize = 64;
@@ -89,8 +92,7 @@ impl fmt::Display for PartnerTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = Vec::new();
         ciborium::into_writer(self, &mut bytes).map_err(|_| fmt::Error)?;
-        bytes.extend_from_slice(&CHECK.hash(&bytes).as_bytes()[..4]);
-        write!(f, "{}{}", Self::PREFIX, BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+        f.write_str(&ENVELOPE.encode(&bytes))
     }
 }
 
@@ -99,12 +101,8 @@ impl FromStr for PartnerTicket {
 
     fn from_str(text: &str) -> Result<Self, EdgeError> {
         let parse = || {
-            let text = text.trim().to_ascii_lowercase();
-            let text = text.strip_prefix(Self::PREFIX)?.to_ascii_uppercase();
-            let bytes = BASE32_NOPAD.decode(text.as_bytes()).ok()?;
-            let (front, check) = bytes.split_last_chunk::<4>()?;
-            CHECK.hash(front).as_bytes().starts_with(check).then_some(())?;
-            let ticket: Self = ciborium::from_reader(front).ok()?;
+            let bytes = ENVELOPE.decode(text).ok()?;
+            let ticket: Self = ciborium::from_reader(&bytes[..]).ok()?;
             let is_id =
                 ticket.site.len() == 32 && ticket.site.bytes().all(|it| it.is_ascii_alphanumeric());
             is_id.then_some(ticket)

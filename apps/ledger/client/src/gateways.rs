@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use aether_core::backoff::Backoff;
 use aether_light::GroupId;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Method, Request, StatusCode, Uri, body::Bytes, header};
@@ -30,8 +31,7 @@ const MAX_STRIKES: usize = 8;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a working gateway takes to give up.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_secs(1));
 
 #[cfg(feature = "https")]
 type Connector = hyper_rustls::HttpsConnector<HttpConnector>;
@@ -70,7 +70,7 @@ impl Gateways {
             gateways: self,
             index: self.current.load(Ordering::Relaxed),
             deadline,
-            pause: FIRST_PAUSE,
+            backoff: BACKOFF,
             strikes: 0,
             rejections: 0,
             lie: None,
@@ -159,7 +159,7 @@ pub(crate) struct Turns<'a> {
     gateways: &'a Gateways,
     index: usize,
     deadline: Instant,
-    pause: Duration,
+    backoff: Backoff,
     strikes: usize,
     rejections: usize,
     /// The last false answer, which is reported in place of later failures.
@@ -226,12 +226,11 @@ impl Turns<'_> {
         let count = self.gateways.urls.len();
         self.index = (self.index + 1) % count;
         self.gateways.current.store(self.index, Ordering::Relaxed);
-        let resume = now() + self.pause;
+        let resume = now() + self.backoff.next_delay();
         if self.strikes >= MAX_STRIKES.max(count) || resume >= self.deadline {
             return Err(self.lie.take().unwrap_or(error));
         }
         sleep_until(resume).await;
-        self.pause = (self.pause * 2).min(MAX_PAUSE);
         Ok(())
     }
 }

@@ -87,7 +87,7 @@ use std::{
     time::Duration,
 };
 
-use aether_core::{BlobId, Protocol, PublicKey, Time};
+use aether_core::{BlobId, Protocol, PublicKey, Time, backoff::Backoff};
 
 use self::provider::{PendingRequest, Provider, State};
 pub use self::types::{Blame, Config, Failure, Input, Output, ProviderError, Reason, Stats};
@@ -111,7 +111,7 @@ pub struct Fetch {
     wants: BTreeMap<u64, Range<u64>>,
     found_count: u64,
     next_search: Time,
-    search_backoff: Duration,
+    search_backoff: Backoff,
     next_review: Time,
     next_rotation: Time,
     tick: Time,
@@ -144,7 +144,7 @@ impl Fetch {
         let (size, held) = held.map_or((None, Ranges::new()), |(size, held)| {
             (held.contains(last_group(size)).then_some(size), held)
         });
-        let search_backoff = config.want_interval;
+        let search_backoff = Backoff::new(config.want_interval, config.max_want_interval);
         Self {
             config,
             id,
@@ -299,8 +299,7 @@ impl Fetch {
     fn search_if_due(&mut self) {
         if self.needs_providers() && self.now >= self.next_search {
             self.outputs.push_back(Output::WantProviders);
-            self.next_search = self.now + self.search_backoff;
-            self.search_backoff = (self.search_backoff * 2).min(self.config.max_want_interval);
+            self.next_search = self.now + self.search_backoff.next_delay();
         }
     }
 

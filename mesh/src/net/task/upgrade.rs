@@ -4,29 +4,29 @@
 //! addresses. Without more attempts, a peer would stay relayed after a transient fault, or despite
 //! a forwarded port.
 
+use aether_core::backoff::Backoff;
 use libp2p::swarm::dial_opts::PeerCondition;
 
 use super::*;
 
 /// The initial and the maximum delay between attempts.
-const MIN_BACKOFF: Duration = Duration::from_secs(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(600);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(20), Duration::from_secs(600));
 
 /// The round-trip time above which a relayed connection counts as congested, and no second circuit
 /// is opened. A second circuit makes the peer [probe](super::probes) the first, and close it if the
 /// probe takes too long.
 const CONGESTED: Duration = Duration::from_secs(1);
 
-/// The time of the next attempt, and the current backoff.
+/// The next attempt to reach a relayed peer directly.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Backoff {
+pub(super) struct Attempt {
     due: Time,
-    wait: Duration,
+    backoff: Backoff,
 }
 
-impl Backoff {
-    fn after(now: Time, wait: Duration) -> Self {
-        Self { due: now + wait, wait }
+impl Attempt {
+    fn after(now: Time, mut backoff: Backoff) -> Self {
+        Self { due: now + backoff.next_delay(), backoff }
     }
 }
 
@@ -39,11 +39,11 @@ impl Network {
                 state.upgrade = None;
                 continue;
             }
-            let backoff = state.upgrade.get_or_insert(Backoff::after(now, MIN_BACKOFF));
-            if now < backoff.due {
+            let attempt = state.upgrade.get_or_insert(Attempt::after(now, BACKOFF));
+            if now < attempt.due {
                 continue;
             }
-            *backoff = Backoff::after(now, (backoff.wait * 2).min(MAX_BACKOFF));
+            *attempt = Attempt::after(now, attempt.backoff);
             let known = self.dialer.addresses(peer).iter();
             let direct: Vec<Multiaddr> =
                 known.filter(|address| !discovery::is_relayed(address)).cloned().collect();

@@ -18,6 +18,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use aether_core::backoff;
 use serde::{Deserialize, Serialize};
 
 use super::schedule::{Backoff, DAY, Failure, HOUR, Issue, Now};
@@ -436,8 +437,8 @@ impl Turn {
                 }
             }
             Outcome::Unreachable(error) => {
-                let pause = MIN_PAUSE.saturating_mul(2_u32.saturating_pow(self.misses));
-                self.paused_until = now.uptime + pause.min(MAX_PAUSE);
+                let pause = backoff::Backoff::new(MIN_PAUSE, MAX_PAUSE).nth(self.misses);
+                self.paused_until = now.uptime + pause;
                 self.misses = self.misses.saturating_add(1);
                 self.last_miss = Some(error);
             }

@@ -11,9 +11,12 @@
 //! | 1 + n each | some of the publisher's addresses, without its id |
 //! | 3 | the start of a hash of all that |
 
-use aether_core::{Domain, Hash, PublicKey};
+use aether_core::{
+    Domain, Hash, PublicKey,
+    envelope::{Checksum, Envelope, EnvelopeError},
+};
 use aether_mesh::{Multiaddr, PeerId};
-use data_encoding::{BASE32_NOPAD, HEXLOWER};
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use super::ticket::Ticket;
@@ -21,6 +24,7 @@ use super::ticket::Ticket;
 pub const PREFIX: &str = "applink-";
 const VERSION: u8 = 1;
 const CHECK: Domain = Domain::new("aether 2027-01 app link v1");
+const ENVELOPE: Envelope = Envelope::new(PREFIX, Checksum::OfBytes(CHECK, 3));
 const ID: Domain = Domain::new("aether 2027-01 app series v1");
 const PROOF: Domain = Domain::new("aether 2027-01 app link proof v1");
 
@@ -75,22 +79,21 @@ impl Link {
                 bytes.extend_from_slice(address.as_ref());
             }
         }
-        bytes.extend_from_slice(&CHECK.hash(&bytes).as_bytes()[..3]);
-        format!("{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+        ENVELOPE.encode(&bytes)
     }
 
-    /// Parses a link, and ignores blanks. Returns `None` for text without its prefix.
+    /// Parses a link. Returns `None` for text without its prefix.
     pub fn parse(text: &str) -> Option<Result<Self, &'static str>> {
-        let text = text.split_whitespace().collect::<String>().to_ascii_lowercase();
-        let bytes = BASE32_NOPAD.decode(text.strip_prefix(PREFIX)?.to_ascii_uppercase().as_bytes());
         let torn = "the link is truncated, changed or from a newer release; copy the whole link";
-        Some(bytes.ok().and_then(|bytes| Self::decode(&bytes)).ok_or(torn))
+        match ENVELOPE.decode(text) {
+            Ok(bytes) => Some(Self::decode(&bytes).ok_or(torn)),
+            Err(EnvelopeError::Torn) => Some(Err(torn)),
+            Err(EnvelopeError::OtherKind) => None,
+        }
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (body, check) = bytes.split_last_chunk::<3>()?;
-        CHECK.hash(body).as_bytes().starts_with(check).then_some(())?;
-        let (publisher, rest) = body.strip_prefix(&[VERSION])?.split_first_chunk()?;
+        let (publisher, rest) = bytes.strip_prefix(&[VERSION])?.split_first_chunk()?;
         let (secret, rest) = rest.split_first_chunk()?;
         let (mesh, mut rest) = rest.split_first_chunk()?;
         let mut addresses = Vec::new();

@@ -6,12 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use aether_core::{Domain, PublicKey, SecretKey, Signature};
-use data_encoding::BASE32_NOPAD;
+use aether_core::{
+    Domain, PublicKey, SecretKey, Signature,
+    envelope::{Checksum, Envelope, EnvelopeError},
+};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-const PREFIX: &str = "app-";
+const ENVELOPE: Envelope = Envelope::new("app-", Checksum::None);
 const VERSION: u8 = 1;
 const SIGNED: Domain = Domain::new("aether 2026-12 app ticket v1");
 
@@ -59,16 +61,17 @@ impl Ticket {
         let mut bytes = vec![VERSION];
         minicbor::encode(self, &mut bytes).expect("a vector takes all bytes");
         bytes.extend_from_slice(key.sign(&SIGNED.hash(&bytes)).as_bytes());
-        format!("{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+        ENVELOPE.encode(&bytes)
     }
 
-    /// Parses and verifies a ticket. Mail may have wrapped it, so blanks are ignored.
+    /// Parses and verifies a ticket.
     pub fn open(text: &str) -> Result<Self, &'static str> {
         const TORN: &str = "the ticket is truncated or changed; copy the whole ticket";
-        let text = text.split_whitespace().collect::<String>().to_ascii_lowercase();
         let other = "invalid app ticket: expected the prefix \"app-\"; see `aether app publish`";
-        let text = text.strip_prefix(PREFIX).ok_or(other)?.to_ascii_uppercase();
-        let bytes = BASE32_NOPAD.decode(text.as_bytes()).map_err(|_| TORN)?;
+        let bytes = ENVELOPE.decode(text).map_err(|error| match error {
+            EnvelopeError::OtherKind => other,
+            EnvelopeError::Torn => TORN,
+        })?;
         let (signed, signature) = bytes.split_last_chunk().ok_or(TORN)?;
         let (&version, body) = signed.split_first().ok_or(TORN)?;
         if version != VERSION {

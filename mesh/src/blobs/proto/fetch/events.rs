@@ -49,8 +49,8 @@ impl Fetch {
         provider.size = Some(size);
         provider.held = groups.within(&(0..groups_of(size)));
         if !self.held.includes(&provider.held) {
-            self.search_backoff = self.config.want_interval;
-            self.next_search = self.next_search.min(self.now + self.search_backoff);
+            self.search_backoff.reset();
+            self.next_search = self.next_search.min(self.now + self.search_backoff.peek());
         }
     }
 

@@ -2,9 +2,7 @@
 //!
 //! Rule 8 of the [directory](super).
 
-use std::time::Duration;
-
-use aether_core::{PublicKey, Time};
+use aether_core::{PublicKey, Time, backoff::Backoff};
 use rand_chacha::rand_core::Rng as _;
 
 use super::{Directory, MAX_NAME, Output};
@@ -12,7 +10,7 @@ use super::{Directory, MAX_NAME, Output};
 #[derive(Debug)]
 pub(super) struct Search {
     pub(super) next: Time,
-    wait: Duration,
+    backoff: Backoff,
     /// The last time the service was requested.
     requested_at: Time,
 }
@@ -25,8 +23,10 @@ impl Directory {
         if let Some(search) = self.searches.get_mut(&service) {
             search.requested_at = self.now;
         } else if self.searches.len() < self.config.max_searches {
-            let wait = self.config.find_interval;
-            let search = Search { next: self.now + wait, wait, requested_at: self.now };
+            let mut backoff =
+                Backoff::new(self.config.find_interval, self.config.max_find_interval);
+            let next = self.now + backoff.next_delay();
+            let search = Search { next, backoff, requested_at: self.now };
             self.searches.insert(service.clone(), search);
             self.outputs.push_back(Output::Find { service });
         } else {
@@ -39,14 +39,14 @@ impl Directory {
         let due: Vec<String> = due.map(|(service, _)| service.clone()).collect();
         for service in due {
             let live = self.is_live(&service);
-            let wait = self.searches.get(&service).map_or(Duration::ZERO, |search| search.wait);
-            let wait = (wait * 2).min(self.config.max_find_interval);
+            let Some(search) = self.searches.get_mut(&service) else { continue };
+            let wait = search.backoff.next_delay();
             let next = self.now + self.jittered(wait);
             let Some(search) = self.searches.get_mut(&service) else { continue };
             if live || self.now >= search.requested_at + self.config.find_patience {
                 self.searches.remove(&service);
             } else {
-                (search.wait, search.next) = (wait, next);
+                search.next = next;
                 self.outputs.push_back(Output::Find { service });
             }
         }
