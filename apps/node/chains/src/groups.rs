@@ -35,13 +35,12 @@ pub(crate) use self::{
     application::{Application, BallotResult, ElectiveMember, Member},
     dev::DevFolder,
     entry::GroupEntry,
-    health::GROUP,
     recoverable::Recoverable,
     registry::RegistryApplication,
     releases::outdated_nodes,
     routes::{archive::octets, found, items::with_deadline, submit_problem},
 };
-pub use self::{manager::Groups, routes::group_problem};
+pub use self::{health::GROUP, manager::Groups, routes::group_problem};
 
 type Api = server::Api<GroupsFeature>;
 

@@ -96,6 +96,8 @@ pub struct Report {
     pub failures: Vec<String>,
     /// Further reasons, which no other node is free of. A load balancer should keep the node.
     pub shared_failures: Vec<String>,
+    /// Further reasons, which rest on what peers say. A local check skips them.
+    pub peer_failures: Vec<String>,
     /// Whether the node serves clients even while it reaches no peer.
     pub serves_alone: bool,
     /// Everything that the feature replicates by consensus.
@@ -195,6 +197,7 @@ impl Features {
         for report in join_all(self.iter().map(Feature::report)).await {
             merged.failures.extend(report.failures);
             merged.shared_failures.extend(report.shared_failures);
+            merged.peer_failures.extend(report.peer_failures);
             merged.serves_alone |= report.serves_alone;
             merged.replicas.extend(report.replicas);
             merged.endpoints.extend(report.endpoints);

@@ -47,6 +47,9 @@ pub trait Replicated: Send + Sync {
         None
     }
 
+    /// Whether the resource counts on a node's copy, as far as this node knows. Contacts no peers.
+    fn has_member(&self, node: PublicKey) -> BoxFuture<'_, bool>;
+
     /// Whether this node has caught up and can reach a majority. Doesn't wait for members that are
     /// down.
     fn is_ready<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, bool>;

@@ -8,7 +8,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `maintenance` | starting the mesh node; `key`, `config`, `doctor`, `drain` and `repair` |
+//! | `maintenance` | starting the mesh node; lost copies; `key`, `config`, `doctor`, `drain` and `repair` |
 //! | `backup` | saving and restoring a whole node |
 //! | `upgrade` | what earlier releases can do with the data folder |
 //! | `metrics` | the list of metrics, their last hour, and the port for monitoring |
@@ -45,6 +45,8 @@ pub fn open<'a>(start: &'a mut Startup<'_>) -> Opening<'a, ()> {
         start.founding.start(start.listeners).await?;
         start.add(maintenance::cluster::ClusterFeature(start.founding.clone()));
         maintenance::inventory::keep(start);
+        let lost_copies = maintenance::lost_copies::LostCopiesFeature::open(start).await?;
+        start.add(lost_copies);
         let node = NodeFeature::new(start);
         start.add(node);
         let metrics = metrics::MetricsFeature::open(start).await?;

@@ -8,5 +8,6 @@ pub mod doctor;
 pub(crate) mod drain;
 pub(crate) mod inventory;
 pub mod key;
+pub(crate) mod lost_copies;
 pub mod repair;
 pub mod start;

@@ -46,6 +46,14 @@ fn wipe(node: Node) -> TempDir {
     home
 }
 
+/// Waits until a wiped node has learned from its peers that it was a member.
+async fn until_told_of_loss(node: &Node, advice: &str) {
+    until(advice, || async { stdout(&run(node, "doctor")).contains(advice) }).await;
+    assert_eq!(run(node, "doctor").status.code(), Some(5));
+    assert!(failure(&run(node, "health"), 1).contains("a copy that this node lacks"));
+    ok(node, "health --local");
+}
+
 /// Starts three nodes, runs `create` on the first and `join` on the others. Returns the ticket too.
 async fn three(mesh: &str, create: &str, join: &str) -> ([Node; 3], String) {
     let first = Node::start(mesh, &[]).await;
@@ -97,7 +105,9 @@ async fn status_follows_the_copies_and_the_founders_ticket_outlives_the_founder(
     let refusal = failure(&run(&b, &format!("kv remove {other}")), 1);
     assert!(refusal.contains(&founder) && !refusal.contains("unknown"), "{refusal}");
 
+    until_told_of_loss(&a, "`aether kv join TICKET`").await;
     ok(&a, &format!("kv join {ticket}"));
+    until("readiness", || async { probe(&a, "/health/ready").await == 200 }).await;
     let store = a.client.store("default").await.unwrap();
     assert_eq!(store.members.iter().filter(|member| member.is_self && member.is_voter).count(), 1);
     ok(&a, &format!("kv move-leader {founder}"));
@@ -228,6 +238,7 @@ async fn a_map_keeps_its_keys_when_nodes_get_new_disks_in_turn() {
         !a.client.shardmap("carts").await.unwrap().is_settled
     })
     .await;
+    until_told_of_loss(&c, "`aether kv map ticket carts`").await;
     ok(&c, &format!("kv map join {ticket}"));
     // Wipe the next node's disk immediately.
     let a = start(wipe(a), &b).await;
@@ -321,6 +332,7 @@ async fn group(mesh: &str, count: usize) -> (Vec<Node>, String) {
 async fn group_with_a_wiped_validator(mesh: &str, count: usize) -> Vec<Node> {
     let (mut nodes, ticket) = group(mesh, count).await;
     let wiped = start(wipe(nodes.pop().expect("there are some")), &nodes[0]).await;
+    until_told_of_loss(&wiped, "`aether group ticket sales`").await;
     ok(&wiped, &format!("group join {ticket}"));
     nodes.push(wiped);
     nodes

@@ -3,7 +3,8 @@
 pub mod concerns;
 mod conditions;
 
-use aether_consensus::Health;
+use aether_consensus::{Health, Status};
+use aether_core::PublicKey;
 use aether_node_api::replication::{
     ReplicaConcern, ReplicaCondition, ReplicaHealth, ReplicationKind,
     kind::{Cluster, Kind, Membership, Selector},
@@ -30,6 +31,11 @@ impl Replicated for GroupEntry {
 
     fn halt(&self) -> BoxFuture<'_, Option<ReplicaCondition>> {
         self.condition().map(|condition| condition.is_halt().then_some(condition)).boxed()
+    }
+
+    fn has_member(&self, node: PublicKey) -> BoxFuture<'_, bool> {
+        let is_validator = move |status: Status| status.validators.index(&node).is_some();
+        self.status().map(move |status| status.is_some_and(is_validator)).boxed()
     }
 
     fn is_ready<'a>(&'a self, _: Subject<'a>) -> BoxFuture<'a, bool> {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use aether_consensus::raft::{Namespace, OpenError, Status, Ticket};
+use aether_core::PublicKey;
 use aether_mesh::{Closed, Node};
 use aether_node_api::{
     errors::error_chain,
@@ -412,6 +413,11 @@ impl<A: RaftApp> Replicated for Named<A> {
 
     fn raft_status(&self) -> Option<Status> {
         self.entry.as_ref().ok()?.raft_status()
+    }
+
+    fn has_member(&self, node: PublicKey) -> BoxFuture<'_, bool> {
+        let is_listed = move |status: Status| status.membership.members().any(|id| id.node == node);
+        async move { self.raft_status().is_some_and(is_listed) }.boxed()
     }
 
     fn is_ready<'a>(&'a self, _: Subject<'a>) -> BoxFuture<'a, bool> {

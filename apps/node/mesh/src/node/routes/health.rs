@@ -91,7 +91,7 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
         reasons.push("the node is stopping".to_owned());
     }
     let config = api.node().config();
-    let Report { failures, shared_failures, serves_alone, replicas, .. } =
+    let Report { failures, shared_failures, peer_failures, serves_alone, replicas, .. } =
         api.features.report().await;
     let fails_open = scope.local || scope.fail_open;
     // An edge serves on a full disk, and has an obstacle once it can't.
@@ -103,6 +103,9 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
     reasons.extend(failures);
     if !fails_open {
         reasons.extend(shared_failures);
+    }
+    if !scope.local {
+        reasons.extend(peer_failures);
     }
     let checks = replicas.iter().map(|replica| check_replica(&api, &**replica, scope.local));
     reasons.extend(join_all(checks).await.into_iter().flatten().collect::<BTreeSet<_>>());

@@ -1,0 +1,214 @@
+//! Tells a node that has lost its data of which stores, maps, brokers and groups it is a member.
+//!
+//! Only the other members still know, so a node asks each peer that it connects to. The question is
+//! an opened stream. The answer is one frame of JSON, with the resources that count the asker as a
+//! member.
+
+mod claims;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use aether_core::Time;
+use aether_mesh::{Incoming, Node, PeerId, Stream, identity::public_key};
+use aether_node_api::{diagnosis::Finding, replication::kind::Kind};
+use aether_node_chains::groups::GROUP;
+use aether_node_frame::{
+    feature::{Feature, Features, Report, Startup},
+    findings::{self, MAX_FINDINGS},
+    replication::{Replicated, Subject},
+    server::{Routes, Tag},
+    settings::node::Preset,
+};
+use anyhow::Context as _;
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, FutureExt as _, join_all},
+    stream,
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use self::claims::{Claims, Lost, Resource};
+
+const STREAM: &str = "aether-memberships/1";
+const TAG: Tag = Tag::of_resources("lost copies", "Memberships that only peers know of.");
+
+const MAX_FRAME: usize = 256 << 10;
+/// The longest name of a resource, in bytes.
+const MAX_NAME: usize = 255;
+/// The most questions that are asked at once, and the most that are answered at once.
+const MAX_QUESTIONS: usize = 16;
+const INTERVAL: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct LostCopiesFeature {
+    peers: Peers,
+    lost: watch::Receiver<Lost>,
+    /// Whether anyone on the internet can be a peer. A claim has no proof, so it then isn't enough
+    /// to make the node unready.
+    is_public: bool,
+}
+
+impl LostCopiesFeature {
+    /// Starts to ask and to answer. All features with replicas must be open.
+    pub(crate) async fn open(start: &mut Startup<'_>) -> anyhow::Result<Self> {
+        let incoming = start.node.accept_streams(STREAM).await;
+        let incoming = incoming.context("failed to accept questions about memberships")?;
+        let peers = Peers {
+            node: start.node.clone(),
+            features: start.features.clone(),
+            raft_kinds: start.raft_kinds,
+        };
+        let (report, lost) = watch::channel(Lost::new());
+        let running = peers.clone();
+        let stop = start.listeners.stop();
+        start.listeners.spawn(async move {
+            tokio::select! {
+                () = running.ask_all(report) => {}
+                () = running.answer_all(incoming) => {}
+                () = stop => {}
+            }
+        });
+        let is_public =
+            start.settings.node.preset == Preset::Internet && start.node.access().is_none();
+        Ok(Self { peers, lost, is_public })
+    }
+
+    /// Returns the lost copies, without those that the node has got since it last asked.
+    async fn lost(&self) -> Lost {
+        let mut lost = self.lost.borrow().clone();
+        if !lost.is_empty() {
+            let held = self.peers.held().await;
+            lost.retain(|resource, _| !held.contains(resource));
+        }
+        lost
+    }
+
+    fn finding(&self, resource: &Resource, peer: PeerId) -> Option<Finding> {
+        let kind = self.peers.kind(resource)?;
+        let name = &resource.name;
+        let subject = Subject { kind, name, me: self.peers.node.secret_key().public() };
+        let says = format!("{name}: {peer} counts this node as a member, but it has no copy");
+        let advice = format!(
+            "if this node has lost its data, run {} on that member, and {} here; otherwise \
+             remove this node there",
+            subject.command("ticket", ""),
+            subject.command("join", "TICKET"),
+        );
+        Some(Finding {
+            critical: !self.is_public,
+            key: Some(format!("{name}: no copy")),
+            ..findings::problem(&kind.to_string(), &says, Some(&advice))
+        })
+    }
+}
+
+impl Feature for LostCopiesFeature {
+    fn routes(&self) -> Routes {
+        Routes::new(&TAG)
+    }
+
+    fn report(&self) -> BoxFuture<'_, Report> {
+        async {
+            let is_unready = !self.is_public && !self.lost().await.is_empty();
+            let why = "other members count on a copy that this node lacks: run `aether doctor`";
+            let peer_failures = Vec::from_iter(is_unready.then(|| why.to_owned()));
+            Report { peer_failures, ..Report::default() }
+        }
+        .boxed()
+    }
+
+    fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
+        async {
+            let lost = self.lost().await;
+            let all = lost.iter().filter_map(|(resource, peer)| self.finding(resource, *peer));
+            findings::limited(all.collect(), "aether status")
+        }
+        .boxed()
+    }
+}
+
+/// The exchange with this node's peers.
+#[derive(Clone)]
+struct Peers {
+    node: Node,
+    features: Features,
+    raft_kinds: &'static [&'static Kind],
+}
+
+impl Peers {
+    /// Returns `None` for a kind of a later release.
+    fn kind(&self, resource: &Resource) -> Option<&'static Kind> {
+        let mut kinds = self.raft_kinds.iter().copied().chain([&GROUP]);
+        kinds.find(|kind| kind.id.as_str() == resource.kind)
+    }
+
+    async fn held(&self) -> BTreeSet<Resource> {
+        self.features.report().await.replicas.iter().map(|replica| resource(&**replica)).collect()
+    }
+
+    async fn ask_all(&self, report: watch::Sender<Lost>) {
+        let mut claims = Claims::default();
+        #[expect(clippy::disallowed_methods, reason = "the driver owns the clock")]
+        let started = Instant::now();
+        let now = || Time::from_millis(0) + started.elapsed();
+        loop {
+            sleep(INTERVAL).await;
+            let connected = self.node.silences().into_keys();
+            let writers = connected.filter(|peer| self.node.may_write(peer)).collect();
+            let asked = claims.due(&writers, now(), MAX_QUESTIONS);
+            let answers = join_all(asked.iter().map(|peer| timeout(TIMEOUT, self.ask(*peer))));
+            for (peer, answer) in asked.iter().zip(answers.await) {
+                claims.on_answer(*peer, answer.ok().flatten(), now());
+            }
+            let before = report.send_replace(claims.lost());
+            for (resource, peer) in report.borrow().iter() {
+                if !before.contains_key(resource) {
+                    tracing::warn!(%peer, kind = resource.kind, name = ?resource.name,
+                        "a peer counts on a copy that this node lacks: run `aether doctor`");
+                }
+            }
+        }
+    }
+
+    /// Returns what a peer counts on and this node lacks, or `None` if the peer didn't say.
+    async fn ask(&self, peer: PeerId) -> Option<BTreeSet<Resource>> {
+        let stream = self.node.open_stream(peer, STREAM).await.ok()?;
+        let (_writer, mut reader) = stream.into_frames(MAX_FRAME);
+        let claimed: Vec<Resource> = serde_json::from_slice(&reader.next().await.ok()??).ok()?;
+        let held = self.held().await;
+        let is_valid = |one: &Resource| self.kind(one).is_some() && one.name.len() <= MAX_NAME;
+        let lacking = claimed.into_iter().filter(|one| is_valid(one) && !held.contains(one));
+        Some(lacking.take(MAX_FINDINGS).collect())
+    }
+
+    async fn answer_all(&self, incoming: Incoming) {
+        let next = |mut incoming: Incoming| async { Some((incoming.next().await?, incoming)) };
+        let answer = |stream| timeout(TIMEOUT, self.answer(stream)).map(drop);
+        stream::unfold(incoming, next).for_each_concurrent(MAX_QUESTIONS, answer).await;
+    }
+
+    async fn answer(&self, stream: Stream) -> Option<()> {
+        let asker = public_key(&stream.peer())?;
+        let mut claimed = Vec::new();
+        for replica in self.features.report().await.replicas {
+            // A member that has halted may know only an earlier membership.
+            if replica.has_member(asker).await && replica.halt().await.is_none() {
+                claimed.push(resource(&*replica));
+            }
+        }
+        let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
+        writer.send(serde_json::to_vec(&claimed).ok()?.into()).await.ok()?;
+        // Dropping the stream could discard data that is still in flight.
+        reader.next().await.ok().map(drop)
+    }
+}
+
+/// Ledgers and chains count as groups, because a group has no other kind until it has started.
+fn resource(replica: &dyn Replicated) -> Resource {
+    let cluster = replica.cluster();
+    let kind = if cluster.kind.namespace.is_some() { cluster.kind } else { &GROUP };
+    Resource { kind: kind.id.as_str().to_owned(), name: cluster.name.to_owned() }
+}
