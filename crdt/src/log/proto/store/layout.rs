@@ -22,8 +22,8 @@
 //! | 28 | feed (40), number (8), hash (32) | a shelved entry, in the form of a staged one |
 //!
 //! Integers are big endian. Payloads are split into pages of 4,096 bytes, the last possibly
-//! shorter, so that a value can be read without the whole payload. The prefixes 1, 2 and 16 belong
-//! to [maps](crate::proto::map).
+//! shorter, so that a value can be read without the whole payload. [`Table`] has all first bytes,
+//! including those of the tables that other modules describe.
 
 use aether_core::{
     Hash,
