@@ -53,12 +53,7 @@ pub(crate) async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<
 }
 
 pub(crate) async fn until(group: &Group<Council>, what: &str, holds: impl Fn(&Status) -> bool) {
-    soon(what, async {
-        while !holds(&group.status().await.unwrap()) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    aether_wait::until(what, async || holds(&group.status().await.unwrap())).await;
 }
 
 pub(crate) async fn note(group: &Group<Council>, number: u64, len: usize) -> u64 {

@@ -13,6 +13,7 @@ use aether_consensus::{
 use aether_core::SecretKey;
 use aether_light::{LightClient, Proof};
 use aether_mesh::{Config, Node, Preset};
+pub(crate) use aether_wait::soon;
 
 /// A generous timeout, since a shared machine may be slow.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -105,11 +106,6 @@ impl Mesh {
     pub(crate) async fn open(&self, index: usize, genesis: &Genesis) -> Group<Counter> {
         Group::open(self.node(index), genesis, Counter, Options::default()).await.unwrap()
     }
-}
-
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(TIMEOUT, future).await;
-    came.unwrap_or_else(|_| panic!("{what}: it didn't come about"))
 }
 
 #[tokio::test]

@@ -53,12 +53,7 @@ pub(crate) async fn pass_checkpoints(group: &Group<TextStore>) {
 }
 
 pub(crate) async fn until(group: &Group<TextStore>, what: &str, holds: impl Fn(&Status) -> bool) {
-    soon(what, async {
-        while !holds(&group.status().await.unwrap()) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    aether_wait::until(what, async || holds(&group.status().await.unwrap())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,7 +142,9 @@ async fn who_keeps_no_archive_forgets_old_blocks_and_has_the_same_state() {
     assert!(status.begins_after < status.checkpoint, "{status:?}");
     let mut blocks = group.subscribe(0);
     let first = soon("a block", blocks.next()).await.unwrap();
-    assert_eq!(first.header().height, status.begins_after + 1);
+    // Pruning may have gone on since the status was read.
+    let bases = status.begins_after..=group.status().await.unwrap().begins_after;
+    assert!(bases.contains(&(first.header().height - 1)), "{bases:?}");
     assert_eq!(group.prove(1, 0).await.unwrap(), None);
     // The member resumes after a restart, and can still serve late joiners.
     group.shutdown().await;

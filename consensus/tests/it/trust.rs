@@ -83,12 +83,7 @@ async fn until(
     what: &str,
     holds: impl Fn(&Health) -> bool,
 ) {
-    soon(what, async {
-        while !holds(&group.health(node).await.unwrap()) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    aether_wait::until(what, async || holds(&group.health(node).await.unwrap())).await;
 }
 
 pub(crate) async fn reach(node: &Node, group: &Group<impl StateMachine>, condition: Condition) {

@@ -12,6 +12,7 @@ use aether_crdt::{
     proto::attachments::Request,
 };
 use aether_mesh::{Node, Preset, blobs::proto::frame::Frame};
+use aether_wait::{soon, until};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -21,21 +22,8 @@ const JPEG: &str = "image/jpeg";
 /// Ten blocks of a quota, and three chunk groups of a transfer.
 const SIZE: usize = 40_960;
 
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, future).await.unwrap()
-}
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    assert!(tokio::time::timeout(TIMEOUT, wait).await.is_ok(), "timed out: {what}");
-}
-
 async fn named(files: &Attachments, name: &str) -> Attachment {
-    until("the name arrives", || files.get(name).unwrap().is_some()).await;
+    until("the name arrives", async || files.get(name).unwrap().is_some()).await;
     files.get(name).unwrap().unwrap()
 }
 
@@ -102,7 +90,10 @@ impl Device {
     async fn is_answered(&self, by: &Self, space: &Space, file: &Attachment) -> [bool; 2] {
         let ask = Request::Ask(space.id(), vec![(file.id, file.size)]).frame();
         let fetch = fetch_request(space, file);
-        [soon(self.request(by, &ask)).await, soon(self.request(by, &fetch)).await]
+        [
+            soon("an answer", self.request(by, &ask)).await,
+            soon("an answer", self.request(by, &fetch)).await,
+        ]
     }
 
     async fn request(&self, to: &Self, request: &[u8]) -> bool {
@@ -129,7 +120,7 @@ async fn files_reach_a_phone_through_a_server_and_go_with_their_last_name() {
     space.attachments().put("a/two", JPEG, vec![1; SIZE]).await.unwrap();
     space.attachments().put("empty", "text/plain", Vec::new()).await.unwrap();
     let served = server.join(&space).await;
-    soon(space.attachments().synced(1)).await.unwrap();
+    soon("synchronization", space.attachments().synced(1)).await.unwrap();
     laptop.stop().await;
 
     let files = phone.join(&served).await.attachments().look_for(TIMEOUT);
@@ -142,14 +133,14 @@ async fn files_reach_a_phone_through_a_server_and_go_with_their_last_name() {
 
     let refused = served.attachments().put("mine", JPEG, vec![2]).await;
     assert!(matches!(refused, Err(AttachmentError::Space(_))), "{refused:?}");
-    until("a refused file goes", || !server.path(&served, BlobId::of(&[2])).exists()).await;
+    until("a refused file goes", async || !server.path(&served, BlobId::of(&[2])).exists()).await;
 
     files.remove("a/one").await.unwrap();
     files.sweep().await.unwrap();
     assert!(phone.path(&served, file.id).exists());
     files.remove("a/two").await.unwrap();
     for device in [&phone, &server] {
-        until("the file goes", || !device.path(&served, file.id).exists()).await;
+        until("the file goes", async || !device.path(&served, file.id).exists()).await;
     }
 }
 
@@ -161,14 +152,17 @@ async fn only_a_node_that_may_read_is_answered() {
     let file = space.attachments().put("passport", JPEG, vec![1; SIZE]).await.unwrap();
     assert_eq!(other.is_answered(&owner, &space, &file).await, [false; 2]);
     space.grant(&other.node.id(), Role::Reader).await.unwrap();
-    soon(async { while other.is_answered(&owner, &space, &file).await != [true; 2] {} }).await;
+    soon("an answer", async {
+        while other.is_answered(&owner, &space, &file).await != [true; 2] {}
+    })
+    .await;
     let mut running = other.node.open_stream(owner.node.id(), "attachments/1").await.unwrap();
     running.write_all(&fetch_request(&space, &file)).await.unwrap();
     running.flush().await.unwrap();
-    soon(running.read_u8()).await.unwrap();
+    soon("the first byte", running.read_u8()).await.unwrap();
     space.remove(&other.node.id()).await.unwrap();
     // An expulsion ends the stream, cleanly or not.
-    let _ = soon(running.read_to_end(&mut Vec::new())).await;
+    let _ = soon("the end of the stream", running.read_to_end(&mut Vec::new())).await;
     assert_eq!(other.is_answered(&owner, &space, &file).await, [false; 2]);
 
     drop(space);
@@ -227,7 +221,7 @@ async fn on_demand_only_copies_of_others_make_room() {
     let one = served.put("one", JPEG, vec![1; SIZE]).await.unwrap();
     let two = served.put("two", JPEG, vec![2; SIZE]).await.unwrap();
     named(&files, "two").await;
-    soon(files.synced(1)).await.unwrap();
+    soon("synchronization", files.synced(1)).await.unwrap();
     let local = || [&own, &one, &two].map(|file| files.is_local(file));
     assert_eq!(local(), [true, false, false]);
     assert_eq!(files.read("one").await.unwrap(), vec![1; SIZE]);
@@ -237,7 +231,7 @@ async fn on_demand_only_copies_of_others_make_room() {
     assert!(matches!(files.read("one").await, Err(AttachmentError::Quota { .. })));
     assert!(matches!(files.put("more", JPEG, vec![3]).await, Err(AttachmentError::Quota { .. })));
     assert!(files.warnings().concat().contains("attachments.quota"));
-    soon(async { while files.release("own").await.is_err() {} }).await;
+    soon("the release", async { while files.release("own").await.is_err() {} }).await;
     let content = files.open(&one).await.unwrap();
     assert_eq!(content.read(20_000..u64::MAX).await.unwrap(), vec![1; SIZE - 20_000]);
     assert!(!files.is_local(&own));
@@ -252,13 +246,13 @@ async fn a_full_quota_is_reported_and_fetching_resumes() {
     let files = space.attachments();
     let served = server.join(&space).await.attachments();
     let one = files.put("one", JPEG, vec![1; SIZE]).await.unwrap();
-    soon(files.synced(1)).await.unwrap();
+    soon("synchronization", files.synced(1)).await.unwrap();
     let two = files.put("two", JPEG, vec![2; SIZE]).await.unwrap();
     let is_reported = || served.warnings().concat().contains("fit in attachments.space_quota");
-    until("the server warns", is_reported).await;
+    until("the server warns", async || is_reported()).await;
     assert!(served.is_local(&one) && served.status().await.unwrap().missing == 1);
     files.remove("one").await.unwrap();
-    until("the server fetches", || served.is_local(&two) && !is_reported()).await;
+    until("the server fetches", async || served.is_local(&two) && !is_reported()).await;
 
     // What holds a provider to the size in a name.
     let id = laptop.node.blobs().add_bytes(vec![3; SIZE]).await.unwrap().id();
@@ -290,9 +284,9 @@ async fn a_lost_copy_is_not_vouched_for_and_is_fetched_again() {
     }
     for lose in losses {
         files.keep("one").await.unwrap();
-        soon(files.synced(1)).await.unwrap();
+        soon("synchronization", files.synced(1)).await.unwrap();
         lose();
-        soon(async { while files.release("one").await.is_err() {} }).await;
+        soon("the release", async { while files.release("one").await.is_err() {} }).await;
         assert_eq!(fs::read(&path).unwrap()[..SIZE], [1; SIZE]);
     }
 
@@ -300,7 +294,7 @@ async fn a_lost_copy_is_not_vouched_for_and_is_fetched_again() {
     rot();
     served.export(std::io::sink(), |_| {}).await.unwrap();
     let served = served.attachments();
-    until("the server warns", || served.warnings().concat().contains("\"one\"")).await;
+    until("the server warns", async || served.warnings().concat().contains("\"one\"")).await;
     served.put("one", JPEG, vec![1; SIZE]).await.unwrap();
     assert_eq!(served.read("one").await.unwrap(), vec![1; SIZE]);
 }
@@ -330,7 +324,7 @@ async fn a_start_finishes_what_a_kill_interrupted() {
     let data = device.stop().await;
     copy(saved.path(), &root);
     let _device = Device::start("files killed", data, |_| {}).await;
-    until("the file without a name goes", || !paths[0].exists()).await;
+    until("the file without a name goes", async || !paths[0].exists()).await;
     assert_eq!([1, 2, 3].map(|number| paths[number].exists()), [false, true, true]);
 }
 
@@ -349,15 +343,18 @@ async fn a_file_outlasts_the_removal_of_the_admin_who_admitted_its_author() {
 
     space.remove(&admin.node.id()).await.unwrap();
     friend.import(&space).await;
-    until("the name is revoked", || files.get("only copy").unwrap().is_none()).await;
+    until("the name is revoked", async || files.get("only copy").unwrap().is_none()).await;
     files.sweep().await.unwrap();
-    assert!(matches!(soon(files.synced(1)).await, Err(AttachmentError::Space(_))));
+    assert!(matches!(
+        soon("synchronization", files.synced(1)).await,
+        Err(AttachmentError::Space(_))
+    ));
     space.grant(&friend.node.id(), Role::Writer).await.unwrap();
     friend.import(&space).await;
     named(&files, "only copy").await;
     assert!(files.is_local(&file));
     files.remove("only copy").await.unwrap();
-    until("the file goes", || !files.is_local(&file)).await;
+    until("the file goes", async || !files.is_local(&file)).await;
 }
 
 #[tokio::test]
@@ -396,7 +393,7 @@ async fn a_server_can_hold_a_deleted_file_while_its_deletion_may_be_revoked() {
     let stolen = phone.import(&space).await;
     stolen.attachments().remove("rome").await.unwrap();
     let files = server.import(&stolen).await.attachments();
-    until("the name goes", || files.get("rome").unwrap().is_none()).await;
+    until("the name goes", async || files.get("rome").unwrap().is_none()).await;
     files.sweep().await.unwrap();
 
     // The server has the last copy.
@@ -410,5 +407,5 @@ async fn a_server_can_hold_a_deleted_file_while_its_deletion_may_be_revoked() {
     server.import(&space).await;
     space.compact(|_| {}).await.unwrap();
     server.import(&space).await;
-    until("the file goes", || !server.path(&space, file.id).exists()).await;
+    until("the file goes", async || !server.path(&space, file.id).exists()).await;
 }

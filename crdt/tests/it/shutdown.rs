@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aether_crdt::{OpenError, Spaces};
+use aether_wait::soon;
 
 use crate::spaces::node;
 
@@ -24,28 +25,24 @@ async fn watching_ends_with_the_node_and_nothing_is_written_any_more() {
     assert_eq!(ages.get(&1).unwrap(), Some(36));
 }
 
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), future).await.unwrap()
-}
-
 #[tokio::test]
 async fn patches_end_with_the_handles_the_space_or_the_node() {
     let node = node("patches-end", None).await;
     let spaces = Spaces::open(&node).await.unwrap();
     let (space, closed) = (spaces.create("a").await.unwrap(), spaces.create("b").await.unwrap());
     let mut patches = space.document("dropped").patches().await.unwrap();
-    assert!(soon(patches.next()).await.is_none());
+    assert!(soon("the patches", patches.next()).await.is_none());
 
     let document = closed.document("notes");
     let mut patches = document.patches().await.unwrap();
     spaces.close(closed.id()).await.unwrap();
-    assert!(soon(patches.next()).await.unwrap().is_err());
-    assert!(soon(patches.next()).await.is_none());
+    assert!(soon("the patches", patches.next()).await.unwrap().is_err());
+    assert!(soon("the patches", patches.next()).await.is_none());
 
     let document = space.document("notes");
     let mut patches = document.patches().await.unwrap();
     node.shutdown().await;
-    assert!(soon(patches.next()).await.is_none());
+    assert!(soon("the patches", patches.next()).await.is_none());
     assert!(document.change(|_| Ok(())).await.is_err());
     assert!(space.document("notes").change(|_| Ok(())).await.is_err());
 }
@@ -58,7 +55,11 @@ async fn presence_changes_end_with_the_node() {
     presence.set(&1).await.unwrap();
     let mut changes = presence.changes();
     node.shutdown().await;
-    assert!(soon(changes.next()).await.is_none());
+    assert!(soon("the end of the changes", changes.next()).await.is_none());
     assert!(presence.set(&2).await.is_err());
-    assert!(soon(space.presence::<u32>("late").changes().next()).await.is_none());
+    assert!(
+        soon("the end of the changes", space.presence::<u32>("late").changes().next())
+            .await
+            .is_none()
+    );
 }

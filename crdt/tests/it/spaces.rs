@@ -4,20 +4,10 @@ use std::time::Duration;
 
 use aether_crdt::{Changed, Space, Spaces};
 use aether_mesh::{Node, Preset};
+pub(crate) use aether_wait::until;
 
 /// Generous: a shared machine may be slow.
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Waits until a condition holds.
-pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let came = tokio::time::timeout(TIMEOUT, wait).await;
-    assert!(came.is_ok(), "{what}: it didn't come about");
-}
 
 pub(crate) async fn node(mesh: &str, seed: Option<&Node>) -> Node {
     let mut builder = Node::builder(Preset::Local).mesh(mesh);

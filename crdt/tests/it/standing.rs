@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use aether_crdt::{Mode, ProblemKind, Role, Spaces, StandingWatch, SyncError, document::ObjId};
 use aether_mesh::{Node, Preset};
+use aether_wait::soon;
 
 use crate::spaces::{node, until};
 
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(300), future).await.unwrap()
-}
-
 async fn shows(watch: &mut StandingWatch, role: Option<Role>, kinds: &[ProblemKind]) {
     loop {
-        let standing = soon(watch.next()).await.unwrap();
+        let standing = soon("a change of standing", watch.next()).await.unwrap();
         if standing.role == role && standing.problems.iter().map(|problem| &problem.kind).eq(kinds)
         {
             return;
@@ -39,29 +36,31 @@ async fn a_member_watches_its_role_and_waits_for_its_writes() {
     let kept = his.document("kept");
     kept.change(|edit| edit.put(ObjId::Root, "n", "1")).await.unwrap();
     his.document("dropped").change(|edit| edit.put(ObjId::Root, "n", "1")).await.unwrap();
-    soon(his.synced()).await.unwrap();
+    soon("synchronization", his.synced()).await.unwrap();
     assert_eq!(hers.register::<String>("motto").get().unwrap(), Some(long));
     for name in ["kept", "dropped"] {
         assert_eq!(hers.document(name).history().await.unwrap().len(), 1);
     }
 
     let member = bob.id();
-    let (waited, removed) = tokio::join!(soon(his.synced_to(2)), hers.remove(&member));
+    let (waited, removed) =
+        tokio::join!(soon("synchronization", his.synced_to(2)), hers.remove(&member));
     assert_eq!((waited, removed), (Err(SyncError::Expelled), Ok(())));
     shows(&mut watch, None, &[ProblemKind::Expelled]).await;
     assert!(his.register::<u32>("late").set(&1).await.is_err());
     kept.change(|edit| edit.put(ObjId::Root, "n", "2")).await.unwrap();
-    assert_eq!(soon(his.synced()).await, Err(SyncError::Expelled));
+    assert_eq!(soon("synchronization", his.synced()).await, Err(SyncError::Expelled));
     assert!(kept.durable().await.is_err(), "the wait leaves the rollback to be reported");
     assert_eq!(his.status().await.unwrap().role, None);
     assert!(his.warnings().await.unwrap()[0].contains("expelled"));
 
     hers.grant(&member, Role::Reader).await.unwrap();
     shows(&mut watch, Some(Role::Reader), &[ProblemKind::Demoted]).await;
-    let (waited, closed) = tokio::join!(soon(his.synced_to(2)), at_bob.close(his.id()));
+    let (waited, closed) =
+        tokio::join!(soon("synchronization", his.synced_to(2)), at_bob.close(his.id()));
     closed.unwrap();
     assert_eq!(waited, Err(SyncError::Left));
-    while soon(watch.next()).await.is_some() {}
+    while soon("a change of standing", watch.next()).await.is_some() {}
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,8 +88,9 @@ async fn pairs_sync_in_a_mesh_with_more_members_than_connections() {
         shared.push(space);
     }
     for (space, node) in shared.iter().zip(&nodes) {
-        println!("waiting for {}", node.id());
-        soon(space.synced()).await.unwrap();
+        // A node visits the others in turn, which can take minutes.
+        let synced = tokio::time::timeout(Duration::from_secs(300), space.synced()).await;
+        assert_eq!(synced, Ok(Ok(())), "{}", node.id());
     }
     for node in &nodes {
         let metrics = node.metrics().encode();

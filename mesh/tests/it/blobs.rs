@@ -8,7 +8,7 @@ use aether_mesh::{
 };
 use tokio::sync::watch;
 
-use crate::support::{all_know_all, builder, nodes, shutdown, within};
+use crate::support::{all_know_all, builder, nodes, shutdown, soon};
 
 /// Generates content unique to `seed`.
 fn content(len: usize, seed: u64) -> Vec<u8> {
@@ -30,7 +30,7 @@ async fn a_blob_is_found_fetched_and_the_same() {
     assert_eq!(added.id(), BlobId::of(&bytes));
     let (progress, seen) = watch::channel((0, None));
     let get = nodes[2].blobs().get(added.id()).progress(progress);
-    let size = within("the blob", async { get.await }).await.unwrap();
+    let size = soon("the blob", async { get.await }).await.unwrap();
     assert_eq!(size, bytes.len() as u64);
     assert_eq!(*seen.borrow(), (size, Some(size)));
     assert_eq!(nodes[2].blobs().read(added.id(), 0..size).await.unwrap(), bytes);
@@ -45,7 +45,7 @@ async fn sizes_around_the_edges_pass() {
         let bytes = content(len, len as u64);
         let id = nodes[0].blobs().add_bytes(bytes.clone()).await.unwrap().id();
         let get = nodes[1].blobs().get(id).from(nodes[0].id());
-        assert_eq!(within("the blob", async { get.await }).await.unwrap(), len as u64);
+        assert_eq!(soon("the blob", async { get.await }).await.unwrap(), len as u64);
         let read = nodes[1].blobs().read(id, 0..len as u64 + 10).await.unwrap();
         assert_eq!(read, bytes, "{len} bytes");
     }
@@ -58,7 +58,7 @@ async fn a_part_is_read_without_the_rest() {
     let bytes = content(20_000_000, 2);
     let id = nodes[0].blobs().add_bytes(bytes.clone()).await.unwrap().id();
     let range = 10_000_000..10_100_000;
-    let read = within("the part", nodes[1].blobs().read(id, range)).await.unwrap();
+    let read = soon("the part", nodes[1].blobs().read(id, range)).await.unwrap();
     assert_eq!(read, bytes[10_000_000..10_100_000]);
     let BlobStatus::Partial { size, proved: true, held } = nodes[1].blobs().status(&id) else {
         panic!("all of it was fetched");
@@ -79,14 +79,14 @@ async fn several_give_and_those_that_have_a_part_give_it() {
         let get = node.blobs().get(id);
         async move { get.await }
     });
-    for size in within("all to have it", futures::future::join_all(gets)).await {
+    for size in soon("all to have it", futures::future::join_all(gets)).await {
         assert_eq!(size.unwrap(), bytes.len() as u64);
     }
     let late = builder("blob swarm").seeds(nodes[1].addresses().await.unwrap());
     let late = late.spawn().await.unwrap();
     nodes[0].shutdown().await;
     let get = late.blobs().get(id);
-    assert_eq!(within("it without its author", async { get.await }).await.unwrap(), 16_000_000);
+    assert_eq!(soon("it without its author", async { get.await }).await.unwrap(), 16_000_000);
     shutdown(nodes).await;
     late.shutdown().await;
 }
@@ -103,7 +103,7 @@ async fn a_folder_travels_as_a_collection() {
     assert!(added.is_collection());
     let blobs = nodes[1].blobs();
     let get = blobs.get(added.id()).from(nodes[0].id()).with_content();
-    within("the folder", async { get.await }).await.unwrap();
+    soon("the folder", async { get.await }).await.unwrap();
     let target = folder.path().join("target");
     blobs.export(added.id(), &target, |_| {}).await.unwrap();
     assert_eq!(std::fs::read(target.join("a.txt")).unwrap(), b"first");
@@ -118,7 +118,7 @@ async fn what_nobody_holds_is_not_found() {
     });
     let node = configured.spawn().await.unwrap();
     let id = BlobId::of(b"nobody has this");
-    let failed = within("the answer", async { node.blobs().get(id).await }).await.unwrap_err();
+    let failed = soon("the answer", async { node.blobs().get(id).await }).await.unwrap_err();
     assert!(matches!(failed, GetError::NoProviders { .. }), "{failed}");
     assert_eq!(node.blobs().status(&id), BlobStatus::Absent);
     node.shutdown().await;
@@ -135,15 +135,15 @@ async fn what_nobody_holds_takes_up_nobodys_time_or_place() {
     let blobs = node.blobs();
     let missing = tokio::spawn(async move { blobs.get(BlobId::of(b"to come")).await });
     assert_eq!(
-        within("the other", async { node.blobs().get(there.id()).await }).await.unwrap(),
+        soon("the other", async { node.blobs().get(there.id()).await }).await.unwrap(),
         100_000
     );
     let sought = node.blobs().look_for(Duration::from_millis(100));
-    let failed = within("the answer", async { sought.get(BlobId::of(b"to come")).await }).await;
+    let failed = soon("the answer", async { sought.get(BlobId::of(b"to come")).await }).await;
     assert!(matches!(failed, Err(GetError::NoProviders { .. })), "{failed:?}");
     assert!(!missing.is_finished(), "who has more patience goes on");
     first.blobs().add_bytes(&b"to come"[..]).await.unwrap();
-    assert_eq!(within("it", missing).await.unwrap().unwrap(), 7);
+    assert_eq!(soon("it", missing).await.unwrap().unwrap(), 7);
     shutdown(vec![first, node]).await;
 }
 
@@ -157,7 +157,7 @@ async fn a_download_goes_on_after_a_restart() {
     let id = first.blobs().add_bytes(bytes.clone()).await.unwrap().id();
     let node = second().spawn().await.unwrap();
     let blobs = node.blobs();
-    within("the first half", blobs.read(id, 0..12_000_000)).await.unwrap();
+    soon("the first half", blobs.read(id, 0..12_000_000)).await.unwrap();
     drop(blobs);
     node.shutdown().await;
     drop(node);
@@ -165,7 +165,7 @@ async fn a_download_goes_on_after_a_restart() {
     let BlobStatus::Partial { held, .. } = node.blobs().status(&id) else { panic!("not a part") };
     let kept: u64 = held.iter().map(|run| run.end - run.start).sum();
     assert!(kept >= 12_000_000 / GROUP, "{kept} groups are kept");
-    within("the rest", async { node.blobs().get(id).from(first.id()).await }).await.unwrap();
+    soon("the rest", async { node.blobs().get(id).from(first.id()).await }).await.unwrap();
     let missing = (bytes.len() as u64).div_ceil(GROUP) - kept;
     assert_eq!(counter(&node, "aether_blob_fetched_bytes_total"), missing * GROUP);
     assert_eq!(counter(&node, "aether_blob_excess_bytes_total"), 0);

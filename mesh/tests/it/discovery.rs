@@ -2,7 +2,7 @@
 
 use aether_mesh::{Multiaddr, Node, Roles};
 
-use crate::support::{all_know_all, bare, builder, nodes, shutdown, until, within};
+use crate::support::{all_know_all, bare, builder, nodes, shutdown, soon, until};
 
 /// Every node publishes one message, and every other receives every one.
 async fn gossip_reaches_all(nodes: &[Node]) {
@@ -21,7 +21,7 @@ async fn gossip_reaches_all(nodes: &[Node]) {
         missing.remove(&me);
         while !missing.is_empty() {
             let what = format!("{missing:?} at node {me}");
-            let message = within(&what, reader.next()).await.unwrap();
+            let message = soon(&what, reader.next()).await.unwrap();
             assert!(missing.remove(&message.value), "{} twice at {me}", message.value);
         }
     }

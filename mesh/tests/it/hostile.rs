@@ -19,7 +19,7 @@ use libp2p::{
 };
 use tokio::{sync::mpsc, task::JoinHandle};
 
-use crate::support::{builder, nodes, shutdown, until, within};
+use crate::support::{builder, nodes, shutdown, soon, until};
 
 /// A libp2p node that supports gossipsub but none of Aether's protocols.
 pub(crate) struct Attacker {
@@ -60,7 +60,7 @@ impl Attacker {
         let (events, heard) = mpsc::channel(1024);
         let task = tokio::spawn(run(swarm, topic, to_publish, events));
         let mut attacker = Self { peer, publish, heard, task };
-        within("the subscription", async {
+        soon("the subscription", async {
             while !matches!(attacker.heard.recv().await, Some(AttackerEvent::Subscribed)) {}
         })
         .await;
@@ -74,7 +74,7 @@ impl Attacker {
     /// Returns the next envelope that gossip brings.
     pub(crate) async fn next_envelope(&mut self) -> Vec<u8> {
         loop {
-            let heard = within("an envelope", self.heard.recv()).await.unwrap();
+            let heard = soon("an envelope", self.heard.recv()).await.unwrap();
             if let AttackerEvent::Envelope(bytes) = heard {
                 return bytes;
             }
@@ -83,7 +83,7 @@ impl Attacker {
 
     /// Sends the output of `next` until the connection closes. Returns the number sent.
     async fn until_closed(&mut self, mut next: impl FnMut(u64) -> Vec<u8>) -> u64 {
-        within("the connection to be closed", async {
+        soon("the connection to be closed", async {
             let mut sent = 0;
             loop {
                 self.send(next(sent)).await;
@@ -205,7 +205,7 @@ async fn attack(mesh: &str, fault: &str, next: impl Fn(&Node, u64) -> Vec<u8>) {
     let topic = nodes[1].topic::<String>("t").await.unwrap();
     let victim = nodes[0].clone();
     let mut reader = victim.topic::<String>("t").await.unwrap().subscribe().await.unwrap();
-    within("a reader", topic.wait_for_neighbours(1)).await;
+    soon("a reader", topic.wait_for_neighbours(1)).await;
     let mut attacker = Attacker::start(&victim, "t").await;
 
     let sent = attacker.until_closed(|n| next(&victim, n)).await;
@@ -214,7 +214,7 @@ async fn attack(mesh: &str, fault: &str, next: impl Fn(&Node, u64) -> Vec<u8>) {
     assert!(counted >= 10, "a ban takes ten clear faults, not {counted}");
 
     topic.publish(&"honest".to_owned()).await.unwrap();
-    match within("the honest message", reader.next_event()).await {
+    match soon("the honest message", reader.next_event()).await {
         Some(Event::Message(message)) => assert_eq!(message.value, "honest"),
         event => panic!("{event:?}"),
     }
@@ -262,7 +262,7 @@ async fn a_frame_over_every_limit_is_never_read() {
             attacker.send(vec![n; 900_000]).await;
         }
         topic.publish(&transport.to_owned()).await.unwrap();
-        match within("the honest message", reader.next_event()).await {
+        match soon("the honest message", reader.next_event()).await {
             Some(Event::Message(message)) => assert_eq!(message.value, transport),
             event => panic!("{event:?}"),
         }
@@ -277,13 +277,13 @@ async fn a_replay_is_ignored_and_its_forwarder_keeps_its_score() {
     let victim = &nodes[0];
     let mut reader = victim.topic::<String>("t").await.unwrap().subscribe().await.unwrap();
     let mut forwarder = Attacker::start(victim, "t").await;
-    within("two readers", topic.wait_for_neighbours(1)).await;
+    soon("two readers", topic.wait_for_neighbours(1)).await;
     let mut captured = Vec::new();
     for n in 0..20 {
         topic.publish(&format!("message {n}")).await.unwrap();
-        assert_eq!(within("a message", reader.next()).await.unwrap().value, format!("message {n}"));
+        assert_eq!(soon("a message", reader.next()).await.unwrap().value, format!("message {n}"));
         captured.push(
-            within("the copy", async {
+            soon("the copy", async {
                 loop {
                     if let Some(AttackerEvent::Envelope(bytes)) = forwarder.heard.recv().await {
                         return bytes;
@@ -299,7 +299,7 @@ async fn a_replay_is_ignored_and_its_forwarder_keeps_its_score() {
         }
     }
     topic.publish(&"after".to_owned()).await.unwrap();
-    let next = within("what comes after", reader.next_event()).await;
+    let next = soon("what comes after", reader.next_event()).await;
     assert!(matches!(next, Some(Event::Message(message)) if message.value == "after"));
     let status = victim.status().await.unwrap();
     let seen = status.connections.iter().find(|c| c.peer == forwarder.peer).unwrap();
@@ -318,10 +318,10 @@ async fn a_forgery_that_comes_first_does_not_suppress_the_original() {
     let victim = &nodes[0];
     let mut reader = victim.topic::<String>("t").await.unwrap().subscribe().await.unwrap();
     let mut attacker = Attacker::start(victim, "t").await;
-    within("a reader", topic.wait_for_neighbours(1)).await;
+    soon("a reader", topic.wait_for_neighbours(1)).await;
     topic.publish(&"one".to_owned()).await.unwrap();
-    assert_eq!(within("one", reader.next()).await.unwrap().value, "one");
-    let copy = within("a copy", async {
+    assert_eq!(soon("one", reader.next()).await.unwrap().value, "one");
+    let copy = soon("a copy", async {
         loop {
             if let Some(AttackerEvent::Envelope(bytes)) = attacker.heard.recv().await {
                 return bytes;
@@ -338,7 +338,7 @@ async fn a_forgery_that_comes_first_does_not_suppress_the_original() {
     attacker.send(forged).await;
     until("the forgery to be refused", || async { faults(victim, "forged") == 1 }).await;
     topic.publish(&"two, truly".to_owned()).await.unwrap();
-    let message = within("two", reader.next()).await.unwrap();
+    let message = soon("two", reader.next()).await.unwrap();
     assert_eq!((message.value.as_str(), message.number), ("two, truly", 2));
     drop(attacker);
     shutdown(nodes).await;

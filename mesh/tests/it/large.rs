@@ -14,7 +14,7 @@ use aether_mesh::{
 
 use crate::{
     hostile::{Attacker, header},
-    support::{all_know_all, builder, nodes, shutdown, until, within},
+    support::{all_know_all, builder, nodes, shutdown, soon, until},
 };
 
 /// Returns a unique message of `len` bytes.
@@ -40,7 +40,7 @@ async fn large_messages_come_whole_and_in_order_among_small_ones() {
     }
     for reader in &mut readers {
         for (number, len) in (0..).zip(sizes) {
-            let received = within("a message", reader.next()).await.unwrap();
+            let received = soon("a message", reader.next()).await.unwrap();
             assert!(received.value == message(number, len), "message {number} is another");
             assert_eq!((received.number, received.author), (u64::from(number) + 1, nodes[0].id()));
         }
@@ -60,16 +60,16 @@ async fn a_subscription_pulls_what_it_wants() {
     topic.publish(&message(1, 90_000)).await.unwrap();
     topic.publish(&message(2, 200_000)).await.unwrap();
     topic.publish(&"behind".to_owned()).await.unwrap();
-    assert_eq!(within("what is wanted", small.next()).await.unwrap().number, 1);
-    let event = within("what isn't", small.next_event()).await.unwrap();
+    assert_eq!(soon("what is wanted", small.next()).await.unwrap().number, 1);
+    let event = soon("what isn't", small.next_event()).await.unwrap();
     let Event::Unpulled { author, number: 2, id, size, error } = event else { panic!("{event:?}") };
     assert!(matches!(error, PullError::TooLarge { max: 100_000 }), "{error}");
     assert_eq!((author, size), (nodes[0].id(), 200_005));
     assert!(matches!(nodes[1].blobs().status(&id), BlobStatus::Absent), "nothing was fetched");
-    assert_eq!(within("what follows", small.next()).await.unwrap().value, "behind");
+    assert_eq!(soon("what follows", small.next()).await.unwrap().value, "behind");
     // The blob can still be fetched.
     let blobs = nodes[1].blobs();
-    assert_eq!(within("the blob", async { blobs.get(id).from(author).await }).await.unwrap(), size);
+    assert_eq!(soon("the blob", async { blobs.get(id).from(author).await }).await.unwrap(), size);
     let encoded = blobs.read(id, 0..size).await.unwrap();
     let value: String = ciborium::from_reader(&encoded[..]).unwrap();
     assert!(value == message(2, 200_000));
@@ -84,7 +84,7 @@ async fn cancelling_loses_no_large_message() {
     topic.publish(&message(1, 2_000_000)).await.unwrap();
     topic.publish(&"behind".to_owned()).await.unwrap();
     for expected in [message(1, 2_000_000), "behind".to_owned()] {
-        let received = within("a message", async {
+        let received = soon("a message", async {
             loop {
                 let impatient = tokio::time::timeout(Duration::from_millis(1), reader.next());
                 if let Ok(message) = impatient.await {
@@ -156,7 +156,7 @@ async fn false_references_cost_their_message_alone() {
         let envelope = Envelope::seal(&key, &target.mesh(), &topic, header, payload);
         attacker.send(envelope.bytes().to_vec()).await;
     }
-    let mut next = async || within("an event", reader.next_event()).await.unwrap();
+    let mut next = async || soon("an event", reader.next_event()).await.unwrap();
     let event = next().await;
     let false_size = PullError::OtherSize { said: 99_999 }.to_string();
     assert!(
@@ -207,7 +207,7 @@ async fn what_was_published_last_is_pulled_before_its_author_is_gone() {
             reading.abort();
         }
     });
-    within("a stop that waits long enough", stops).await;
+    soon("a stop that waits long enough", stops).await;
     here.shutdown().await;
 }
 
@@ -217,13 +217,13 @@ async fn a_node_that_stops_says_what_is_lost() {
     // This subscription is never polled, so it pulls nothing.
     let idle = reader(&nodes[1]).await;
     let topic = nodes[0].topic::<String>("t").await.unwrap();
-    within("the reader", topic.wait_for_neighbours(1)).await;
+    soon("the reader", topic.wait_for_neighbours(1)).await;
     topic.publish(&message(1, 100_000)).await.unwrap();
     nodes[0].topic("nobody's").await.unwrap().publish(&1).await.unwrap();
     let own = nodes[0].topic("own").await.unwrap();
     let mut heard = own.subscribe().await.unwrap().with_echo();
     own.publish(&1).await.unwrap();
-    assert_eq!(within("the echo", heard.next()).await.unwrap().value, 1);
+    assert_eq!(soon("the echo", heard.next()).await.unwrap().value, 1);
     nodes[0].shutdown().await;
     let mut unsent = nodes[0].unsent();
     unsent.sort_by(|a, b| a.topic.cmp(&b.topic));

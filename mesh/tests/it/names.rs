@@ -17,7 +17,7 @@ use tokio::{
     net::{TcpListener, UdpSocket},
 };
 
-use crate::support::{all_know_all, builder, shutdown, until, within};
+use crate::support::{all_know_all, builder, shutdown, soon, until};
 
 const ZONE: &str = "mesh.example.";
 
@@ -228,7 +228,7 @@ async fn a_web_server_is_asked_by_its_name() {
     let port = listener.local_addr().unwrap().port();
     let node = builder("web").dns_server(dns);
     let node = node.seed(format!("/dns4/edge.mesh.example/tcp/{port}/wss")).spawn().await.unwrap();
-    let received = within("a connection", first_bytes(&listener)).await;
+    let received = soon("a connection", first_bytes(&listener)).await;
     let name = b"edge.mesh.example";
     assert!(received.windows(name.len()).any(|part| part == name), "{received:?}");
     node.shutdown().await;

@@ -6,7 +6,7 @@ use aether_core::SecretKey;
 use aether_mesh::{Closed, MemberEvent, Node, OpenError, Preset, SpawnError, TopicError};
 use tokio::runtime::Runtime;
 
-use crate::support::{all_know_all, bare, builder, nodes, shutdown, until, within};
+use crate::support::{all_know_all, bare, builder, nodes, shutdown, soon, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_end_after_shutdown() {
@@ -14,15 +14,15 @@ async fn calls_end_after_shutdown() {
     let topic = node.topic::<String>("t").await.unwrap();
     let mut reader = topic.subscribe().await.unwrap();
     let mut events = node.member_events();
-    within("the shutdown", node.shutdown()).await;
-    within("the second shutdown", node.shutdown()).await;
+    soon("the shutdown", node.shutdown()).await;
+    soon("the second shutdown", node.shutdown()).await;
     assert!(topic.publish(&"x".to_owned()).await.is_err());
-    assert_eq!(within("the subscription's end", reader.next()).await, None);
+    assert_eq!(soon("the subscription's end", reader.next()).await, None);
     assert_eq!(node.members().await, Err(Closed));
     assert!(matches!(node.topic::<String>("u").await, Err(TopicError::Closed(_))));
-    assert_eq!(within("the events' end", events.next()).await, None);
-    assert_eq!(within("the later events' end", node.member_events().next()).await, None);
-    within("the end of the wait for readers", topic.wait_for_neighbours(1)).await;
+    assert_eq!(soon("the events' end", events.next()).await, None);
+    assert_eq!(soon("the later events' end", node.member_events().next()).await, None);
+    soon("the end of the wait for readers", topic.wait_for_neighbours(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,9 +31,9 @@ async fn a_shutdown_goes_on_if_nobody_waits_for_it() {
     // The shutdown can't finish while this handle exists.
     let beside = node.beside();
     assert_eq!(futures::FutureExt::now_or_never(node.shutdown()), None);
-    within("the shutdown to go on", beside.stopping()).await;
+    soon("the shutdown to go on", beside.stopping()).await;
     drop(beside);
-    within("the same end", node.shutdown()).await;
+    soon("the same end", node.shutdown()).await;
     assert_eq!(node.members().await, Err(Closed));
 }
 
@@ -47,7 +47,7 @@ async fn a_shutdown_waits_for_what_runs_beside_the_node() {
         std::thread::sleep(Duration::from_millis(300));
         drop(beside);
     });
-    within("the shutdown", node.shutdown()).await;
+    soon("the shutdown", node.shutdown()).await;
     assert!(!ending.wait(Duration::ZERO), "this handle keeps the store");
     drop(node);
     assert!(ending.wait(Duration::ZERO), "no other does");
@@ -68,12 +68,12 @@ fn a_program_that_ends_loses_no_message_and_leaves_no_folder() {
         let node = builder("last words").seeds(seeds).spawn().await.unwrap();
         let topic = node.topic::<String>("greetings").await.unwrap();
         // Connection time depends on the machine, and shutdown doesn't wait forever.
-        within("a reader", topic.wait_for_neighbours(1)).await;
+        soon("a reader", topic.wait_for_neighbours(1)).await;
         topic.publish(&"hello, world".to_owned()).await.unwrap();
         node.store().path().to_owned()
     });
     assert!(!folder.exists(), "{}", folder.display());
-    let message = ours.block_on(within("the message", inbox.next())).unwrap();
+    let message = ours.block_on(soon("the message", inbox.next())).unwrap();
     assert_eq!(message.value, "hello, world");
     ours.block_on(reader.shutdown());
 }
@@ -86,13 +86,13 @@ async fn shutdown_waits_for_a_slow_reader_to_acknowledge_but_not_for_ever() {
     let reader = tcp().seeds(author.addresses().await.unwrap()).spawn().await.unwrap();
     let _inbox = reader.topic::<u8>("t").await.unwrap().subscribe().await.unwrap();
     let topic = author.topic::<u8>("t").await.unwrap();
-    within("a reader", topic.wait_for_neighbours(1)).await;
+    soon("a reader", topic.wait_for_neighbours(1)).await;
     reader.simulate_latency(Duration::from_secs(60));
     topic.publish(&1).await.unwrap();
     // The farewell alone would keep the node for one second.
     let early = tokio::time::timeout(Duration::from_millis(1500), author.shutdown()).await;
     assert!(early.is_err(), "stopped while the message was on its way");
-    within("the shutdown", author.shutdown()).await;
+    soon("the shutdown", author.shutdown()).await;
     reader.shutdown().await;
 }
 
@@ -107,7 +107,7 @@ async fn the_last_handle_stops_the_node() {
     drop(second);
     assert!(topic.subscribe().await.is_ok(), "a topic keeps its node");
     drop(topic);
-    assert_eq!(within("the farewell", events.next()).await, Some(MemberEvent::Left(gone)));
+    assert_eq!(soon("the farewell", events.next()).await, Some(MemberEvent::Left(gone)));
     first.shutdown().await;
 }
 
@@ -119,7 +119,7 @@ async fn a_farewell_is_reported_at_once() {
     let (id, mut events) = (leaving.id(), nodes[0].member_events());
     leaving.shutdown().await;
     loop {
-        match within("the farewell", events.next()).await {
+        match soon("the farewell", events.next()).await {
             Some(MemberEvent::Left(peer)) if peer == id => break,
             Some(MemberEvent::Updated(_) | MemberEvent::Joined(_)) => {}
             event => panic!("{event:?}"),
@@ -202,7 +202,7 @@ async fn a_current_thread_runtime_will_do() {
     let topic = nodes[0].topic::<String>("t").await.unwrap();
     let mut reader = nodes[1].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
     topic.publish(&"hello".to_owned()).await.unwrap();
-    assert_eq!(within("the message", reader.next()).await.unwrap().value, "hello");
+    assert_eq!(soon("the message", reader.next()).await.unwrap().value, "hello");
     shutdown(nodes).await;
 }
 
@@ -241,9 +241,9 @@ async fn a_node_that_was_killed_and_is_back_is_heard_again() {
     until("the second incarnation to hear what is read", || async { topic.neighbours() == 1 })
         .await;
     topic.publish(&1).await.unwrap();
-    assert_eq!(within("its message", hears.next()).await.unwrap().value, 1);
+    assert_eq!(soon("its message", hears.next()).await.unwrap().value, 1);
     heard.publish(&2).await.unwrap();
-    assert_eq!(within("the answer", back_hears.next()).await.unwrap().value, 2);
+    assert_eq!(soon("the answer", back_hears.next()).await.unwrap().value, 2);
     shutdown(vec![stays, back]).await;
 }
 
@@ -259,7 +259,7 @@ async fn who_is_blocked_stays_away_until_he_is_unblocked() {
     for address in first.addresses().await.unwrap() {
         second.dial(address).await.unwrap();
     }
-    let refused = within("a refusal", first.open_stream(second.id(), "talk")).await;
+    let refused = soon("a refusal", first.open_stream(second.id(), "talk")).await;
     assert!(matches!(refused, Err(OpenError::Unreachable { .. })));
     assert_eq!(peers(first).await, 0);
     first.unblock(second.id()).await.unwrap();

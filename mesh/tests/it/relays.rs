@@ -4,7 +4,7 @@ use std::{num::NonZeroU64, time::Duration};
 
 use aether_mesh::{Config, Multiaddr, Node, RelayConfig};
 
-use crate::support::{builder, until, within};
+use crate::support::{builder, soon, until};
 
 const NOWHERE: [Multiaddr; 0] = [];
 
@@ -43,7 +43,7 @@ async fn a_blob_that_exceeds_a_circuit_crosses_the_relay_of_another_mesh() {
     let blob = holder.blobs().add_bytes(vec![7; 17 << 20]).await.unwrap();
     let blobs = caller.blobs().look_for(Duration::from_secs(10));
     let download = blobs.get(blob.id()).from(holder.id()).into_future();
-    assert_eq!(within("the blob", download).await.unwrap(), 17 << 20);
+    assert_eq!(soon("the blob", download).await.unwrap(), 17 << 20);
     for guest in [&holder, &caller] {
         assert_eq!(guest.circuit_limits().await.unwrap()[&relay.id()].bytes, Some(limit));
         assert!(guest.members().await.unwrap().iter().all(|member| member.peer != relay.id()));

@@ -17,7 +17,7 @@ use aether_mesh::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::support::{DEADLINE, all_know_all, builder, nodes, shutdown, until, within};
+use crate::support::{DEADLINE, all_know_all, builder, nodes, shutdown, soon, until};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Sum {
@@ -137,10 +137,10 @@ async fn a_stream_that_nobody_begins_fails_as_a_call_does() {
     let client = nodes[0].client("nobody");
     let short = client.call::<()>("x", &()).deadline(Duration::from_millis(50)).items().await;
     let mut short = short.unwrap();
-    assert_eq!(within("the end", short.next()).await, Some(Err(none.clone())));
+    assert_eq!(soon("the end", short.next()).await, Some(Err(none.clone())));
     let mut usual = client.call::<()>("x", &()).items().await.unwrap();
-    assert_eq!(within("the end", usual.next()).await, Some(Err(none)));
-    assert_eq!(within("nothing more", usual.next()).await, None);
+    assert_eq!(soon("the end", usual.next()).await, Some(Err(none)));
+    assert_eq!(soon("nothing more", usual.next()).await, None);
     // A streaming call that is queued behind a busy handler fails in the same way.
     let busy = Service::new().concurrency(1).stream(
         "wait",
@@ -152,9 +152,9 @@ async fn a_stream_that_nobody_begins_fails_as_a_call_does() {
     let _serving = nodes[0].serve("busy", busy).await.unwrap();
     let client = nodes[0].client("busy");
     let mut first = client.call::<()>("wait", &()).items().await.unwrap();
-    assert_eq!(within("an item", first.next()).await, Some(Ok(())));
+    assert_eq!(soon("an item", first.next()).await, Some(Ok(())));
     let mut second = client.call::<()>("wait", &()).items().await.unwrap();
-    let refused = within("the end", second.next()).await;
+    let refused = soon("the end", second.next()).await;
     assert!(matches!(refused, Some(Err(CallFailed::Overloaded { .. }))), "{refused:?}");
     drop(first);
     shutdown(nodes).await;
@@ -189,9 +189,9 @@ async fn a_stream_ends_though_its_node_only_stands_still() {
     });
     serves.await.unwrap();
     let mut items = caller.client("sleeper").call::<()>("wait", &()).items().await.unwrap();
-    assert_eq!(within("an item", items.next()).await, Some(Ok(())));
+    assert_eq!(soon("an item", items.next()).await, Some(Ok(())));
     freeze.send(()).unwrap();
-    assert_eq!(within("the end", items.next()).await, Some(Err(CallFailed::Lost)));
+    assert_eq!(soon("the end", items.next()).await, Some(Err(CallFailed::Lost)));
     drop(freeze);
     machine.join().unwrap();
     caller.shutdown().await;
@@ -295,9 +295,9 @@ async fn whoever_gives_up_stops_the_handler() {
     let _serving = nodes[0].serve("silent", service).await.unwrap();
     let client = nodes[1].client("silent");
     let call = tokio::spawn(async move { client.call::<()>("wait", &()).await });
-    within("the handler to begin", asked.notified()).await;
+    soon("the handler to begin", asked.notified()).await;
     call.abort();
-    within("the handler to be dropped", dropped.notified()).await;
+    soon("the handler to be dropped", dropped.notified()).await;
     shutdown(nodes).await;
 }
 
@@ -312,7 +312,7 @@ async fn a_deadline_ends_a_call_at_both_ends() {
     let failed = call.deadline(Duration::from_secs(3)).await.unwrap_err();
     assert_eq!(failed, CallFailed::DeadlineExceeded);
     assert!(!failed.is_unstarted());
-    within("the handler to be dropped", dropped.notified()).await;
+    soon("the handler to be dropped", dropped.notified()).await;
     shutdown(nodes).await;
 }
 
@@ -351,10 +351,10 @@ async fn a_call_of_a_busy_service_waits_or_hears_when_to_come_again() {
     let client = nodes[1].client("silent");
     let first = client.clone();
     let call = tokio::spawn(async move { first.call::<()>("wait", &()).await });
-    within("the handler to begin", asked.notified()).await;
+    soon("the handler to begin", asked.notified()).await;
     let busy = |failed| matches!(failed, Err(CallFailed::Overloaded { .. }));
     let hasty = client.call::<()>("wait", &()).deadline(DEADLINE).fail_fast();
-    assert!(busy(within("the refusal", hasty.into_future()).await));
+    assert!(busy(soon("the refusal", hasty.into_future()).await));
     // If the deadline passes while a refusal is on its way, the caller can't know of it.
     let mut failed = Err(CallFailed::DeadlineExceeded);
     for millis in [100, 100, 300, 1000, 3000] {
@@ -365,7 +365,7 @@ async fn a_call_of_a_busy_service_waits_or_hears_when_to_come_again() {
     assert!(busy(failed), "it never began");
     let patient = tokio::spawn(client.call::<()>("wait", &()).deadline(DEADLINE).into_future());
     call.abort();
-    within("the next one to begin", asked.notified()).await;
+    soon("the next one to begin", asked.notified()).await;
     patient.abort();
     shutdown(nodes).await;
 }
@@ -389,7 +389,7 @@ async fn more_jobs_than_workers_are_all_done() {
         let call = nodes[2 + n % 2].client("worker").call::<u64>("work", &n);
         call.deadline(DEADLINE).into_future()
     });
-    let done = within("the jobs", futures::future::join_all(jobs)).await;
+    let done = soon("the jobs", futures::future::join_all(jobs)).await;
     assert!(done.iter().all(Result::is_ok), "{done:?}");
     shutdown(nodes).await;
 }
@@ -442,12 +442,12 @@ async fn idempotent_calls_outlive_the_instance_that_works_on_them() {
     let call = tokio::spawn(async move {
         client.call::<String>("wait", &()).idempotent().deadline(Duration::from_secs(60)).await
     });
-    within("the silent one to be asked", asked.notified()).await;
+    soon("the silent one to be asked", asked.notified()).await;
     let _other = nodes[1].serve("mixed", Service::new().endpoint("wait", answer)).await.unwrap();
     known(&nodes[2], "mixed", 2).await;
     // A graceful shutdown doesn't wait long for the handler that never replies.
     nodes[0].shutdown().await;
-    let answered = within("the other one's answer", call).await.unwrap();
+    let answered = soon("the other one's answer", call).await.unwrap();
     assert_eq!(answered, Ok(nodes[1].id().to_string()));
     shutdown(nodes).await;
 }
@@ -462,12 +462,12 @@ async fn an_idempotent_call_waits_for_the_next_instance_when_the_only_one_leaves
     let call = tokio::spawn(async move {
         client.call::<String>("wait", &()).idempotent().deadline(Duration::from_secs(60)).await
     });
-    within("the silent one to be asked", asked.notified()).await;
+    soon("the silent one to be asked", asked.notified()).await;
     nodes[0].shutdown().await;
     known(&nodes[2], "mixed", 0).await;
     let answer = |_: Call<()>| async { Ok("here".to_owned()) };
     let _other = nodes[1].serve("mixed", Service::new().endpoint("wait", answer)).await.unwrap();
-    assert_eq!(within("the next one's answer", call).await.unwrap(), Ok("here".to_owned()));
+    assert_eq!(soon("the next one's answer", call).await.unwrap(), Ok("here".to_owned()));
     shutdown(nodes).await;
 }
 
@@ -494,7 +494,7 @@ async fn a_drained_service_finishes_what_it_has() {
     let client = nodes[1].client("drained");
     let first = client.clone();
     let call = tokio::spawn(async move { first.call::<String>("wait", &()).await });
-    within("the handler to begin", asked.notified()).await;
+    soon("the handler to begin", asked.notified()).await;
     let draining = tokio::spawn(serving.drain());
     known(&nodes[1], "drained", 0).await;
     let refused = client.call::<String>("wait", &()).deadline(Duration::from_millis(100)).await;
@@ -502,7 +502,7 @@ async fn a_drained_service_finishes_what_it_has() {
     assert!(!draining.is_finished());
     go.notify_one();
     assert_eq!(call.await.unwrap().unwrap(), "done");
-    within("the drain", draining).await.unwrap();
+    soon("the drain", draining).await.unwrap();
     assert!(nodes[0].services().await.unwrap().is_empty());
     shutdown(nodes).await;
 }
@@ -534,7 +534,7 @@ async fn a_service_that_is_dropped_finishes_what_it_has_too() {
     let serving = nodes[0].serve("dropped", service).await.unwrap();
     let client = nodes[1].client("dropped");
     let call = tokio::spawn(async move { client.call::<String>("wait", &()).await });
-    within("the handler to begin", asked.notified()).await;
+    soon("the handler to begin", asked.notified()).await;
     drop(serving);
     known(&nodes[1], "dropped", 0).await;
     go.notify_one();

@@ -6,7 +6,7 @@ use aether_mesh::Node;
 
 use crate::{
     hostile::Attacker as StockPeer,
-    support::{builder, nodes, until, within},
+    support::{builder, nodes, soon, until},
 };
 
 async fn subscribers(node: &Node, count: usize) -> Vec<StockPeer> {
@@ -29,11 +29,11 @@ async fn twenty_subscribers_at_one_node_get_every_message() {
     let mut reader = gateway.subscribe().await.unwrap();
     let subscribers = subscribers(&nodes[0], 20).await;
     let topic = nodes[1].topic::<u8>("t").await.unwrap();
-    within("all", gateway.wait_for_neighbours(21)).await;
-    within("the gateway", topic.wait_for_neighbours(1)).await;
+    soon("all", gateway.wait_for_neighbours(21)).await;
+    soon("the gateway", topic.wait_for_neighbours(1)).await;
     for number in 0..20 {
         topic.publish(&number).await.unwrap();
-        within("a message", reader.next()).await.unwrap();
+        soon("a message", reader.next()).await.unwrap();
     }
     for mut subscriber in subscribers {
         let mut heard = BTreeSet::new();
@@ -52,10 +52,10 @@ async fn a_subscriber_gets_what_its_node_has_repaired() {
     let cut_off = gateway.topic::<String>("t").await.unwrap();
     let _reader = cut_off.subscribe().await.unwrap();
     let mut subscriber = subscribers(&gateway, 1).await.remove(0);
-    within("the subscriber", cut_off.wait_for_neighbours(1)).await;
-    within("the witness", topic.wait_for_neighbours(1)).await;
+    soon("the subscriber", cut_off.wait_for_neighbours(1)).await;
+    soon("the witness", topic.wait_for_neighbours(1)).await;
     topic.publish(&"missed".to_owned()).await.unwrap();
-    within("the message", witness.next()).await.unwrap();
+    soon("the message", witness.next()).await.unwrap();
 
     gateway.dial_all(nodes[0].addresses().await.unwrap()).await.unwrap();
     assert!(subscriber.next_envelope().await.windows(6).any(|bytes| bytes == b"missed"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aether_mesh::{AcceptError, Incoming, MAX_STREAM_NAME, Node, OpenError, PeerId, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::support::{all_know_all, builder, nodes, shutdown, until, within};
+use crate::support::{all_know_all, builder, nodes, shutdown, soon, until};
 
 /// Echoes each inbound stream until the peer closes it.
 fn echo(mut incoming: Incoming) {
@@ -38,10 +38,10 @@ async fn pair(mesh: &str) -> (Node, Node) {
 async fn bytes_go_both_ways_and_each_direction_ends_by_itself() {
     let (first, second) = pair("streams").await;
     let mut incoming = first.accept_streams("talk").await.unwrap();
-    let mut opened = within("a stream", second.open_stream(first.id(), "talk")).await.unwrap();
+    let mut opened = soon("a stream", second.open_stream(first.id(), "talk")).await.unwrap();
     opened.write_all(b"question").await.unwrap();
     opened.shutdown().await.unwrap();
-    let mut taken = within("the other end", incoming.next()).await.unwrap();
+    let mut taken = soon("the other end", incoming.next()).await.unwrap();
     assert_eq!((taken.peer(), taken.name()), (second.id(), "talk"));
     assert_eq!((opened.peer(), opened.name()), (first.id(), "talk"));
     let mut heard = String::new();
@@ -67,7 +67,7 @@ async fn a_hundred_at_once_are_all_taken() {
         })
     });
     for asked in asked.collect::<Vec<_>>() {
-        within("an answer", asked).await.unwrap();
+        soon("an answer", asked).await.unwrap();
     }
     shutdown(vec![first, second]).await;
 }
@@ -86,13 +86,13 @@ async fn a_writer_waits_for_a_reader_that_does_not_read() {
         }
         opened.shutdown().await.unwrap();
     });
-    let mut taken = within("the other end", incoming.next()).await.unwrap();
+    let mut taken = soon("the other end", incoming.next()).await.unwrap();
     taken.read_exact(&mut [0; 1]).await.unwrap();
     assert!(!writing.is_finished(), "64 MiB are on the way and nobody reads");
     let mut rest = Vec::new();
-    within("all of it", taken.read_to_end(&mut rest)).await.unwrap();
+    soon("all of it", taken.read_to_end(&mut rest)).await.unwrap();
     assert_eq!(rest.len() + 1, size);
-    within("the writer", writing).await.unwrap();
+    soon("the writer", writing).await.unwrap();
     shutdown(vec![first, second]).await;
 }
 
@@ -109,9 +109,9 @@ async fn a_stream_waits_for_the_address_of_a_peer_that_is_only_known_by_name() {
             second.dial(address).await.unwrap();
         }
     };
-    let (opened, ()) = within("a stream", async { tokio::join!(opening, telling) }).await;
+    let (opened, ()) = soon("a stream", async { tokio::join!(opening, telling) }).await;
     assert_eq!(opened.unwrap().peer(), first.id());
-    assert_eq!(within("its end", incoming.next()).await.unwrap().peer(), second.id());
+    assert_eq!(soon("its end", incoming.next()).await.unwrap().peer(), second.id());
     shutdown(vec![first, second]).await;
 }
 
@@ -122,7 +122,7 @@ async fn what_can_not_be_opened_says_why() {
     let expected = OpenError::NotTaken { peer: first.id(), name: "nothing".into() };
     assert_eq!(refused, expected);
     let nobody = PeerId::random();
-    let refused = within("a refusal", second.open_stream(nobody, "talk")).await.unwrap_err();
+    let refused = soon("a refusal", second.open_stream(nobody, "talk")).await.unwrap_err();
     assert!(matches!(refused, OpenError::Unreachable { peer, .. } if peer == nobody), "{refused}");
     let refused = second.open_stream(second.id(), "talk").await.unwrap_err();
     assert!(matches!(refused, OpenError::Unreachable { .. }), "{refused}");
@@ -133,7 +133,7 @@ async fn what_can_not_be_opened_says_why() {
         assert_eq!(refused, AcceptError::Name { name });
     }
     first.shutdown().await;
-    let gone = within("a refusal", second.open_stream(first.id(), "talk")).await.unwrap_err();
+    let gone = soon("a refusal", second.open_stream(first.id(), "talk")).await.unwrap_err();
     assert!(matches!(gone, OpenError::Unreachable { .. }), "{gone}");
     second.shutdown().await;
     let closed = second.open_stream(first.id(), "talk").await.unwrap_err();
@@ -152,7 +152,7 @@ async fn a_name_has_one_taker_and_is_free_when_it_goes() {
     })
     .await;
     echo(first.accept_streams("one").await.unwrap());
-    let stream = within("a stream", second.open_stream(first.id(), "one")).await.unwrap();
+    let stream = soon("a stream", second.open_stream(first.id(), "one")).await.unwrap();
     assert_eq!(ask(stream, b"again").await, b"again");
     shutdown(vec![first, second]).await;
 }
@@ -172,7 +172,7 @@ async fn a_peer_has_so_many_streams_and_no_more() {
         let mut stream = second.open_stream(first.id(), "echo").await.unwrap();
         stream.write_all(b"x").await.unwrap();
         stream.flush().await.unwrap();
-        within("an echo", stream.read_exact(&mut [0; 1])).await.unwrap();
+        soon("an echo", stream.read_exact(&mut [0; 1])).await.unwrap();
         kept.push(stream);
     }
     let over = async {
@@ -181,7 +181,7 @@ async fn a_peer_has_so_many_streams_and_no_more() {
         let _ = stream.flush().await;
         stream.read_exact(&mut [0; 1]).await
     };
-    within("the end of the fourth", over).await.unwrap_err();
+    soon("the end of the fourth", over).await.unwrap_err();
     let metrics = first.metrics().encode();
     assert!(metrics.contains("aether_mesh_over_budget_total{reason=\"streams\"} 1"), "{metrics}");
     // Closing a stream frees a slot.
@@ -213,7 +213,7 @@ async fn a_peer_that_is_known_need_not_be_connected() {
     })
     .await;
     echo(right.accept_streams("echo").await.unwrap());
-    let stream = within("a stream", left.open_stream(right.id(), "echo")).await.unwrap();
+    let stream = soon("a stream", left.open_stream(right.id(), "echo")).await.unwrap();
     assert_eq!(ask(stream, b"far").await, b"far");
     ends.push(middle);
     shutdown(ends).await;
@@ -235,7 +235,7 @@ async fn what_is_too_many_for_a_connection_waits() {
         })
     });
     for asking in asking.collect::<Vec<_>>() {
-        within("an answer", asking).await.unwrap();
+        soon("an answer", asking).await.unwrap();
     }
     shutdown(vec![first, second]).await;
 }
@@ -255,7 +255,7 @@ async fn many_names_leave_a_node_a_member() {
     // identify message.
     for n in [0, 59] {
         echo(taken.remove(n.min(taken.len() - 1)));
-        let stream = within("a stream", second.open_stream(first.id(), &name(n))).await.unwrap();
+        let stream = soon("a stream", second.open_stream(first.id(), &name(n))).await.unwrap();
         assert_eq!(ask(stream, b"here").await, b"here");
     }
     let refused = second.open_stream(first.id(), &name(60)).await.unwrap_err();
@@ -268,10 +268,10 @@ async fn many_names_leave_a_node_a_member() {
 async fn frames_are_length_prefixed_and_bounded() {
     let (first, second) = pair("frames").await;
     let mut incoming = first.accept_streams("frames").await.unwrap();
-    let mut raw = within("a stream", second.open_stream(first.id(), "frames")).await.unwrap();
+    let mut raw = soon("a stream", second.open_stream(first.id(), "frames")).await.unwrap();
     raw.write_all(b"\0\0\0\x04four\0\0\0\x05large").await.unwrap();
     raw.flush().await.unwrap();
-    let accepted = within("the other end", incoming.next()).await.unwrap();
+    let accepted = soon("the other end", incoming.next()).await.unwrap();
     let (mut writer, mut reader) = accepted.into_frames(4);
     let too_long = writer.send("large".into()).await.unwrap_err();
     assert_eq!(too_long.to_string(), "frame too large: 5 bytes, the limit is 4");
@@ -284,7 +284,7 @@ async fn frames_are_length_prefixed_and_bounded() {
     drop(sender);
     writer.forward(queue, Into::into).await.unwrap();
     let mut received = Vec::new();
-    within("the end", raw.read_to_end(&mut received)).await.unwrap();
+    soon("the end", raw.read_to_end(&mut received)).await.unwrap();
     assert_eq!(received, b"\0\0\0\x02ab\0\0\0\0");
     shutdown(vec![first, second]).await;
 }
@@ -297,10 +297,9 @@ async fn a_waiting_reader_learns_that_its_own_node_closed_the_connection() {
     let mut incoming = first.accept_streams("talk").await.unwrap();
     second.dial(first.addresses().await.unwrap().remove(0)).await.unwrap();
     all_know_all(&[first.clone(), second.clone()]).await;
-    let mut opened = within("a stream", second.open_stream(first.id(), "talk")).await.unwrap();
-    let _taken = within("the other end", incoming.next()).await.unwrap();
-    let (read, blocked) =
-        tokio::join!(within("the end", opened.read_u8()), second.block(first.id()));
+    let mut opened = soon("a stream", second.open_stream(first.id(), "talk")).await.unwrap();
+    let _taken = soon("the other end", incoming.next()).await.unwrap();
+    let (read, blocked) = tokio::join!(soon("the end", opened.read_u8()), second.block(first.id()));
     assert!(read.is_err() && blocked.is_ok());
     shutdown(vec![first, second]).await;
 }
@@ -311,8 +310,8 @@ async fn a_one_way_cut_lets_bytes_pass_in_the_other_direction() {
     all_know_all(&nodes).await;
     let [deaf, other] = &nodes[..] else { unreachable!() };
     let mut incoming = other.accept_streams("talk").await.unwrap();
-    let mut opened = within("a stream", deaf.open_stream(other.id(), "talk")).await.unwrap();
-    let mut taken = within("the other end", incoming.next()).await.unwrap();
+    let mut opened = soon("a stream", deaf.open_stream(other.id(), "talk")).await.unwrap();
+    let mut taken = soon("the other end", incoming.next()).await.unwrap();
     deaf.simulate_one_way_cut(&[other.id()]).await.unwrap();
     let silence = |node: &Node, peer: &Node| node.silences()[&peer.id()];
     let asymmetric = async {
@@ -324,12 +323,12 @@ async fn a_one_way_cut_lets_bytes_pass_in_the_other_direction() {
             );
             opened.write_u8(2).await.unwrap();
             opened.flush().await.unwrap();
-            assert_eq!(within("the byte", taken.read_u8()).await.unwrap(), 2);
+            assert_eq!(soon("the byte", taken.read_u8()).await.unwrap(), 2);
         }
     };
-    within("silence on one side", asymmetric).await;
+    soon("silence on one side", asymmetric).await;
     deaf.simulate_one_way_cut(&[]).await.unwrap();
-    let _ = within("the stream's end", opened.read_to_end(&mut Vec::new())).await;
+    let _ = soon("the stream's end", opened.read_to_end(&mut Vec::new())).await;
     until("a new stream", async || deaf.open_stream(other.id(), "talk").await.is_ok()).await;
     shutdown(nodes).await;
 }

@@ -1,33 +1,7 @@
 //! Shared test helpers.
 
-use std::{future::Future, time::Duration};
-
 use aether_mesh::{Builder, Multiaddr, Node, Preset};
-
-/// A timeout long enough that only a bug triggers it.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
-
-/// Awaits a future, and panics with `what` on timeout.
-pub(crate) async fn within<F: Future>(what: &str, future: F) -> F::Output {
-    match tokio::time::timeout(DEADLINE, future).await {
-        Ok(output) => output,
-        Err(_) => panic!("timed out after {DEADLINE:?} waiting for {what}"),
-    }
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn until<F, Fut>(what: &str, mut condition: F)
-where
-    F: FnMut() -> Fut,
-    Fut: Future<Output = bool>,
-{
-    within(what, async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
-}
+pub(crate) use aether_wait::{DEADLINE, soon, until};
 
 /// Returns a builder for a per-test mesh, so that concurrent tests never connect to each other.
 /// `RUST_LOG` controls logging.

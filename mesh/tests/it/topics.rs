@@ -7,7 +7,7 @@ use std::{
 
 use aether_mesh::{Event, MAX_INLINE, MAX_MESSAGE, PublishError, TopicError};
 
-use crate::support::{all_know_all, builder, nodes, shutdown, until, within};
+use crate::support::{all_know_all, builder, nodes, shutdown, soon, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_published_before_anyone_reads_is_delivered() {
@@ -15,10 +15,10 @@ async fn a_message_published_before_anyone_reads_is_delivered() {
     let topic = nodes[0].topic::<String>("t").await.unwrap();
     let receipt = topic.publish(&"first".to_owned()).await.unwrap();
     let mut reader = nodes[1].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
-    let message = within("the message", reader.next()).await.unwrap();
+    let message = soon("the message", reader.next()).await.unwrap();
     assert_eq!((message.value.as_str(), message.number), ("first", 1));
     assert_eq!(message.author, nodes[0].id());
-    assert_eq!(within("the receipt", receipt.handed()).await, Ok(1));
+    assert_eq!(soon("the receipt", receipt.handed()).await, Ok(1));
     shutdown(nodes).await;
 }
 
@@ -36,11 +36,11 @@ async fn a_message_that_overtakes_the_first_subscription_is_delivered_to_it_alon
     .await;
     let mut first = topic.subscribe().await.unwrap();
     let mut second = topic.subscribe().await.unwrap();
-    assert_eq!(within("the early message", first.next()).await.unwrap().value, 1);
+    assert_eq!(soon("the early message", first.next()).await.unwrap().value, 1);
     // Requests are handled in order, so both subscriptions exist after this one.
     nodes[1].topic_statuses().await.unwrap();
     writer.publish(&2).await.unwrap();
-    assert_eq!(within("the later message", second.next()).await.unwrap().value, 2);
+    assert_eq!(soon("the later message", second.next()).await.unwrap().value, 2);
     shutdown(nodes).await;
 }
 
@@ -55,7 +55,7 @@ async fn everyone_gets_everything_once_and_in_each_authors_order() {
         topics.push(topic);
     }
     for topic in &topics {
-        within("readers", topic.wait_for_neighbours(1)).await;
+        soon("readers", topic.wait_for_neighbours(1)).await;
     }
     all_know_all(&nodes).await;
     const EACH: u64 = 500;
@@ -67,7 +67,7 @@ async fn everyone_gets_everything_once_and_in_each_authors_order() {
     for (me, reader) in readers.iter_mut().enumerate() {
         let mut next = vec![0; nodes.len()];
         for _ in 0..EACH * (nodes.len() as u64 - 1) {
-            match within("a message", reader.next_event()).await.unwrap() {
+            match soon("a message", reader.next_event()).await.unwrap() {
                 Event::Message(message) => {
                     let (who, n) = message.value;
                     assert_ne!(who, me, "a node doesn't hear itself");
@@ -86,7 +86,7 @@ async fn bursts_of_large_messages_never_silence_a_pair() {
     let nodes = nodes("bursts", 2).await;
     let topic = nodes[0].topic::<String>("t").await.unwrap();
     let mut reader = nodes[1].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
-    within("a reader", topic.wait_for_neighbours(1)).await;
+    soon("a reader", topic.wait_for_neighbours(1)).await;
     // Regression test: messages just under the size limit broke streams when the read buffer grew.
     let large = "x".repeat(60_000);
     let published = async {
@@ -101,7 +101,7 @@ async fn bursts_of_large_messages_never_silence_a_pair() {
         }
         assert_eq!(reader.next().await.unwrap().value, "small");
     };
-    within("the burst", async { tokio::join!(published, received) }).await;
+    soon("the burst", async { tokio::join!(published, received) }).await;
     shutdown(nodes).await;
 }
 
@@ -110,7 +110,7 @@ async fn bursts_of_many_messages_never_silence_a_pair() {
     let nodes = nodes("many", 3).await;
     let topic = nodes[0].topic::<u64>("t").await.unwrap().express();
     let mut reader = nodes[1].topic::<u64>("t").await.unwrap().subscribe().await.unwrap();
-    within("a reader", topic.wait_for_neighbours(1)).await;
+    soon("a reader", topic.wait_for_neighbours(1)).await;
     // Regression test: at 2,000 envelopes a second for several seconds, the gossip messages
     // announcing them exceeded the size limit.
     let published = async {
@@ -127,7 +127,7 @@ async fn bursts_of_many_messages_never_silence_a_pair() {
             assert_eq!(reader.next_event().await.map(value), Some(Some(n)));
         }
     };
-    within("the burst", async { tokio::join!(published, received) }).await;
+    soon("the burst", async { tokio::join!(published, received) }).await;
     shutdown(nodes).await;
 }
 
@@ -155,12 +155,12 @@ async fn a_slow_reader_is_sent_how_many_messages_it_missed() {
     const COUNT: u64 = 100;
     for n in 0..COUNT {
         topic.publish(&vec![7; 10_000]).await.unwrap();
-        let message = within("the quick reader", quick.next()).await.unwrap();
+        let message = soon("the quick reader", quick.next()).await.unwrap();
         assert_eq!(message.number, n + 1);
     }
     let (mut got, mut missed) = (0, 0);
     while got + missed < COUNT {
-        match within("the slow reader", slow.next_event()).await.unwrap() {
+        match soon("the slow reader", slow.next_event()).await.unwrap() {
             Event::Message(_) => got += 1,
             Event::Missed(count) => missed += count,
             event => panic!("{event:?}"),
@@ -197,7 +197,7 @@ async fn at_the_limit_the_oldest_unread_topic_makes_room() {
     for name in ["one", "two", "three"] {
         receipts.push(node.topic::<u8>(name).await.unwrap().publish(&1).await.unwrap());
     }
-    assert_eq!(within("the receipt", receipts.remove(0).handed()).await.unwrap(), 0);
+    assert_eq!(soon("the receipt", receipts.remove(0).handed()).await.unwrap(), 0);
     node.shutdown().await;
 }
 
@@ -209,7 +209,7 @@ async fn who_publishes_in_passing_can_be_asked_again_for_a_while() {
     let begun = Instant::now();
     nodes[0].topic("t").await.unwrap().publish(&1_u32).await.unwrap();
     assert!(nodes[0].topics_joined().await.unwrap().is_empty());
-    assert_eq!(within("the message", inbox.next()).await.unwrap().value, 1);
+    assert_eq!(soon("the message", inbox.next()).await.unwrap().value, 1);
     until("the publisher to leave", || async { reader.neighbours() == 0 }).await;
     assert!(begun.elapsed() >= Duration::from_secs(5), "{:?}", begun.elapsed());
     shutdown(nodes).await;
@@ -232,9 +232,9 @@ async fn a_full_outbox_waits_and_loses_nothing() {
     assert!((10..=40).contains(&queued), "{queued}");
     let reader = builder("outbox").seeds(sender.addresses().await.unwrap()).spawn().await.unwrap();
     let mut messages = reader.topic::<Vec<u8>>("t").await.unwrap().subscribe().await.unwrap();
-    within("room", topic.publish(&vec![2; 5_000])).await.unwrap();
+    soon("room", topic.publish(&vec![2; 5_000])).await.unwrap();
     for n in 1..=queued + 1 {
-        let message = within("a message", messages.next()).await.unwrap();
+        let message = soon("a message", messages.next()).await.unwrap();
         assert_eq!(message.number, n);
     }
     shutdown(vec![sender, reader]).await;
@@ -246,7 +246,7 @@ async fn messages_of_another_type_are_reported() {
     let topic = nodes[0].topic::<u64>("t").await.unwrap();
     let mut reader = nodes[1].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
     topic.publish(&42).await.unwrap();
-    let event = within("the event", reader.next_event()).await.unwrap();
+    let event = soon("the event", reader.next_event()).await.unwrap();
     assert!(matches!(event, Event::Undecodable { number: 1, .. }), "{event:?}");
     shutdown(nodes).await;
 }
@@ -258,17 +258,17 @@ async fn late_joiners_get_what_comes_after_they_joined() {
     let mut first = nodes[1].topic::<u64>("t").await.unwrap().subscribe().await.unwrap();
     for n in 0..200 {
         topic.publish(&n).await.unwrap();
-        within("the message", first.next()).await.unwrap();
+        soon("the message", first.next()).await.unwrap();
     }
     let late = builder("late").seeds(nodes[0].addresses().await.unwrap()).spawn().await.unwrap();
     let mut reader = late.topic::<u64>("t").await.unwrap().subscribe().await.unwrap();
-    within("the late reader", topic.wait_for_neighbours(2)).await;
+    soon("the late reader", topic.wait_for_neighbours(2)).await;
     for n in 200..300 {
         topic.publish(&n).await.unwrap();
     }
     let mut seen = BTreeSet::new();
     while !(200..300).all(|n| seen.contains(&n)) {
-        let message = within("a message", reader.next()).await.unwrap();
+        let message = soon("a message", reader.next()).await.unwrap();
         assert!(seen.insert(message.value), "{} came twice", message.value);
     }
     drop(reader);
@@ -290,12 +290,12 @@ async fn programs_that_share_a_node_hear_each_other_and_not_themselves() {
         from.publish(message).await.unwrap();
     }
     for (number, expected) in (1..).zip(&messages) {
-        let message = within("a message", all.next()).await.unwrap();
+        let message = soon("a message", all.next()).await.unwrap();
         assert!(message.value == *expected, "message {number} is another");
         assert_eq!((message.number, message.author), (number, node.id()));
     }
     for number in [2, 3] {
-        assert_eq!(within("a message", others.next()).await.unwrap().number, number);
+        assert_eq!(soon("a message", others.next()).await.unwrap().number, number);
     }
     assert_eq!(topic.neighbours(), 0);
     // A peer that joins later also receives the messages, and local subscribers get no duplicates.
@@ -303,11 +303,11 @@ async fn programs_that_share_a_node_hear_each_other_and_not_themselves() {
     let remote = later.topic::<String>("t").await.unwrap();
     let mut reader = remote.subscribe().await.unwrap().with_echo();
     for number in 1..=3 {
-        assert_eq!(within("a message", reader.next()).await.unwrap().number, number);
+        assert_eq!(soon("a message", reader.next()).await.unwrap().number, number);
     }
     remote.publish(&"answer".to_owned()).await.unwrap();
     for subscription in [&mut all, &mut others, &mut silent, &mut reader] {
-        let message = within("the answer", subscription.next()).await.unwrap();
+        let message = soon("the answer", subscription.next()).await.unwrap();
         assert_eq!((message.value.as_str(), message.number), ("answer", 1));
     }
     shutdown(vec![node, later]).await;
@@ -326,13 +326,13 @@ async fn who_is_read_at_its_own_node_alone_does_not_wait_for_others() {
     }
     let mut reader = topic.subscribe().await.unwrap().with_echo();
     for n in 1..=COUNT {
-        within("room", topic.publish(&vec![2; 5_000])).await.unwrap();
-        assert_eq!(within("a message", reader.next()).await.unwrap().number, published + n);
+        soon("room", topic.publish(&vec![2; 5_000])).await.unwrap();
+        assert_eq!(soon("a message", reader.next()).await.unwrap().number, published + n);
     }
     // The latest messages are retained for peers that join later.
     let later = builder("alone").seeds(node.addresses().await.unwrap()).spawn().await.unwrap();
     let mut late = later.topic::<Vec<u8>>("t").await.unwrap().subscribe().await.unwrap();
-    let first = within("a message", late.next()).await.unwrap().number;
+    let first = soon("a message", late.next()).await.unwrap().number;
     assert!(first > published && first < published + COUNT, "{first}");
     shutdown(vec![node, later]).await;
 }
@@ -344,7 +344,7 @@ async fn a_topic_that_was_left_goes_on_where_it_was() {
     let mut inbox = reader.subscribe().await.unwrap();
     for n in 1..=2 {
         nodes[0].topic("t").await.unwrap().publish(&n).await.unwrap();
-        let message = within("the message", inbox.next()).await.unwrap();
+        let message = soon("the message", inbox.next()).await.unwrap();
         assert_eq!((message.value, message.number), (n, u64::from(n)));
         until("the publisher to leave", || async { reader.neighbours() == 0 }).await;
     }

@@ -3,7 +3,7 @@
 use aether_mesh::{Node, Preset};
 use tokio::net::TcpListener;
 
-use crate::support::{builder, until, within};
+use crate::support::{builder, soon, until};
 
 const QUIC: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
 const TCP: &str = "/ip4/127.0.0.1/tcp/0";
@@ -38,8 +38,8 @@ async fn bulk_data_takes_quic_if_the_tcp_port_does_not_answer_and_tcp_is_tried_a
     let seed = seed.spawn().await.unwrap();
     let _incoming = seed.accept_streams("film").await.unwrap();
     let node = by_quic("no tcp", &seed).await;
-    let dial = within("the dial", silent.accept()).await.unwrap();
+    let dial = soon("the dial", silent.accept()).await.unwrap();
     node.open_bulk_stream(seed.id(), "film").await.unwrap();
     drop(dial);
-    within("another dial", silent.accept()).await.unwrap();
+    soon("another dial", silent.accept()).await.unwrap();
 }

@@ -44,6 +44,7 @@ use std::{
 };
 
 use aether_cdn::{Body, EdgeCache, Failure, Origin};
+use aether_wait::until;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use tokio::sync::Semaphore;
@@ -137,17 +138,6 @@ async fn ask(
         Err(error) => format!("broken: {error}"),
     };
     (status, body, outcome)
-}
-
-/// Waits for a condition. Only a bug can reach the timeout.
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let waited = tokio::time::timeout(Duration::from_secs(90), wait).await;
-    waited.unwrap_or_else(|_| panic!("waited in vain for {what}"));
 }
 
 async fn get(cache: &EdgeCache, origin: &MockOrigin, path: &str) -> (u16, String, String) {

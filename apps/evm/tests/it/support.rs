@@ -1,10 +1,9 @@
 //! Transactions, and chains on real nodes.
 
-use std::time::Duration;
-
 use aether_consensus::{Genesis, Options, Validator, Validators};
 use aether_evm::{Address, B256, Bytes, Chain, ChainConfig, Rpc, U256, dev::Key};
 use aether_mesh::{Node, Preset};
+pub(crate) use aether_wait::{soon, until};
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{TxKind, hex};
 use serde_json::{Value, json};
@@ -59,20 +58,6 @@ pub(crate) fn deploy(nonce: u64, code: &[u8]) -> TxEip1559 {
 
 pub(crate) fn sign(key: usize, transaction: TxEip1559) -> Bytes {
     Key::test(key).sign(transaction)
-}
-
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(Duration::from_secs(120), future).await;
-    came.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
-}
-
-pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let polling = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    soon(what, polling).await;
 }
 
 /// Starts connected nodes.

@@ -10,23 +10,13 @@ use aether_jobs::{
 };
 use aether_mesh::{Node, Preset};
 use aether_queue::{Broker, BrokerSlot};
+use aether_wait::{DEADLINE, until};
 use futures::{StreamExt as _, stream};
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
-
-const DEADLINE: Duration = Duration::from_secs(120);
+use tokio::time::timeout;
 
 fn key() -> SecretKey {
     SecretKey::from_bytes([7; 32])
-}
-
-async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !holds().await {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(DEADLINE, wait).await.expect(what);
 }
 
 /// Node 0 is the broker. Each node shares a folder with a file that has its number.

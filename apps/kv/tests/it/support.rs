@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aether_kv::{Options, Store, rpc::KeyValue};
 use aether_mesh::{Node, Preset};
+pub(crate) use aether_wait::{soon, until};
 
 /// A generous timeout, since a shared machine may be slow.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,20 +41,6 @@ pub(crate) async fn cluster(members: usize, options: Options) -> Vec<(Node, Stor
         all.push((node, store));
     }
     all
-}
-
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let result = tokio::time::timeout(TIMEOUT, Box::pin(future)).await;
-    result.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
-}
-
-pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    soon(what, wait).await;
 }
 
 /// Returns `key=value` for each key, separated by spaces.

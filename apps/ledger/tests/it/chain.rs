@@ -10,6 +10,7 @@ use aether_ledger::{
 };
 use aether_light::LightClient;
 use aether_mesh::{Node, Preset};
+use aether_wait::soon;
 use futures::future::join_all;
 use proptest::{collection::vec, prelude::*};
 
@@ -39,11 +40,6 @@ fn sign(genesis: &Genesis, from: u8, nonce: u64, call: &Call) -> Transaction {
     transaction.fee = 1;
     transaction.sign(&chain, &key(from)).unwrap();
     transaction
-}
-
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(Duration::from_secs(60), future).await;
-    came.unwrap_or_else(|_| panic!("{what}: it didn't come about"))
 }
 
 /// Returns a call of the given kind.

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use reqwest::{Response, StatusCode, header};
 use serde_json::Value;
 
-use crate::support::{Node, http, until, within};
+use crate::support::{Node, http, soon, until};
 
 async fn problem(response: Response, status: u16) -> Problem {
     assert_eq!(response.status().as_u16(), status);
@@ -126,7 +126,7 @@ async fn a_message_larger_than_an_envelope_comes_through() {
     let text = "all of it ".repeat(40_000);
     let request = http().post(url).header(header::CONTENT_TYPE, "text/plain").body(text.clone());
     assert_eq!(request.send().await.unwrap().status(), StatusCode::OK);
-    let event = within("the message", heard.next()).await.unwrap().unwrap();
+    let event = soon("the message", heard.next()).await.unwrap().unwrap();
     let TopicEvent::Message { value, .. } = event else { panic!("{event:?}") };
     assert!(value == text, "{} bytes came", value.len());
 }
@@ -169,7 +169,7 @@ async fn many_messages_stream_through_in_order() {
     let publishing = alice.client.publish("t", messages, 1, Duration::from_secs(60));
     let reading = async {
         for expected in 0..count {
-            match within("a message", events.next()).await.unwrap().unwrap() {
+            match soon("a message", events.next()).await.unwrap().unwrap() {
                 TopicEvent::Message { value, number, .. } => {
                     assert_eq!((value, number), (expected.to_string(), expected + 1));
                 }
@@ -211,7 +211,7 @@ async fn members_come_and_go() {
     let peer = bob.client.status().await.unwrap().peer;
     let address = bob.client.status().await.unwrap().addresses[0].to_string();
     alice.client.dial(&address).await.unwrap();
-    let mut next = async || within("a change", changes.next()).await.unwrap().unwrap();
+    let mut next = async || soon("a change", changes.next()).await.unwrap().unwrap();
     while next().await != (MemberChange::Joined { peer }) {}
     bob.program.signal("TERM");
     bob.program.ended().await;

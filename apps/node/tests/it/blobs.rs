@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use crate::support::{Node, data, failure, output, stdout, within};
+use crate::support::{Node, data, failure, output, soon, stdout};
 
 #[tokio::test]
 async fn a_file_goes_from_node_to_node() {
@@ -85,7 +85,7 @@ async fn a_folder_of_another_program_is_not_taken_for_the_store() {
     file.write_all(b"precious").unwrap();
     let mut command = crate::support::aether(home.path());
     command.args(["run", "--preset", "local", "--api", "127.0.0.1:0"]);
-    let ended = within("the refusal", async {
+    let ended = soon("the refusal", async {
         tokio::task::spawn_blocking(move || output(&mut command)).await.unwrap()
     })
     .await;

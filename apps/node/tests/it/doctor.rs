@@ -5,7 +5,7 @@ use std::{net::TcpListener, time::Duration};
 use aether_node::api::{Diagnosis, Finding};
 use serde_json::Value;
 
-use crate::support::{Node, aether, data, failure, http, output, stdout, within};
+use crate::support::{Node, aether, data, failure, http, output, soon, stdout};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_node_says_what_it_has_seen() {
@@ -70,7 +70,7 @@ async fn brief(node: &Node, about: &str) -> Vec<Finding> {
 
 /// Waits for a finding of a brief diagnosis that has these words, and returns it.
 async fn until_found(node: &Node, about: &str, words: &str) -> Finding {
-    within(words, async {
+    soon(words, async {
         loop {
             let mut found = brief(node, about).await.into_iter();
             if let Some(finding) = found.find(|finding| finding.says.contains(words)) {

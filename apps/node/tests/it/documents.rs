@@ -13,7 +13,7 @@ use crate::{
     secured::token,
     spaces::space_pair,
     support::{
-        Node, Running, failure, http, output, read_line, set_mode, stderr, stdout, until, within,
+        Node, Running, failure, http, output, read_line, set_mode, soon, stderr, stdout, until,
     },
 };
 
@@ -189,7 +189,7 @@ async fn a_watch_prints_what_changes_wherever_it_was_written() {
             let mut line = String::new();
             std::io::BufRead::read_line(&mut { said }, &mut line).map(|_| line)
         });
-        let begun = within("the begin", begun).await.unwrap().unwrap();
+        let begun = soon("the begin", begun).await.unwrap().unwrap();
         assert_eq!(begun, "watching notes\n");
         splice(&first, 0, 0, if more.is_empty() { "> " } else { "* " }).await;
         let (line, mut rest) = read_line(watch.lines()).await;
@@ -220,7 +220,7 @@ async fn whoever_does_what_the_events_say_shows_the_same() {
     for text in texts {
         write(&node, text).await;
         while shown.iter().collect::<String>() != text {
-            let event = within("an event", events.next()).await.unwrap().unwrap();
+            let event = soon("an event", events.next()).await.unwrap().unwrap();
             let DocumentEvent::Patches { origin, patches } = event else { panic!("{event:?}") };
             assert_eq!(origin, DocumentOrigin::Local);
             for patch in patches {

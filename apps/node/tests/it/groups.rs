@@ -13,7 +13,7 @@ use futures::StreamExt as _;
 use serde_json::{Value, json};
 
 use crate::support::{
-    DEADLINE, Node, data, events_until, failure, http, output, stderr, stdout, until, within,
+    DEADLINE, Node, data, events_until, failure, http, output, soon, stderr, stdout, until,
 };
 
 fn run(node: &Node, arguments: &[&str]) -> std::process::Output {
@@ -294,7 +294,7 @@ async fn changes_are_reported_in_their_order_and_refusals_say_what_to_do() {
     let new = NewGroup { name: "g".into(), validators: 1, allow: vec![] };
     node.client.create_group(&new).await.unwrap();
     let mut events = node.client.watch_group("g", "a").await.unwrap();
-    let begun = within("the beginning", events.next()).await.unwrap().unwrap();
+    let begun = soon("the beginning", events.next()).await.unwrap().unwrap();
     assert!(matches!(begun, GroupEvent::Begun { version: 0, .. }), "{begun:?}");
     let call = GroupCall::default();
     node.client.put_group("g", "a/b c", &Value::Null, call).await.unwrap();
@@ -304,11 +304,11 @@ async fn changes_are_reported_in_their_order_and_refusals_say_what_to_do() {
     assert!(swapped.is_done && swapped.after.is_none());
     let again = node.client.swap_group("g", "a/b c", &swap, call).await.unwrap();
     assert!(!again.is_done && again.before.is_none());
-    let put = within("the first", events.next()).await.unwrap().unwrap();
+    let put = soon("the first", events.next()).await.unwrap().unwrap();
     let is_put = matches!(&put, GroupEvent::Put { name, value: Value::Null, version: 1, .. }
         if name == "a/b c");
     assert!(is_put, "{put:?}");
-    let removed = within("the last", events.next()).await.unwrap().unwrap();
+    let removed = soon("the last", events.next()).await.unwrap().unwrap();
     assert!(matches!(removed, GroupEvent::Removed { version: 3, .. }), "{removed:?}");
 
     let (http, base) = (http(), format!("{}/v1/groups", node.client.url()));
@@ -348,15 +348,14 @@ async fn an_embedded_node_is_a_validator_beside_the_program() {
     let ticket = done(&node, &["create", "shop", "--validators", "2"]).parse().unwrap();
     let embedded = aether_mesh::Node::builder(Preset::Local).mesh("group embedded");
     let embedded = embedded.spawn().await.unwrap();
-    let shop = within("the founding", Registry::join(&embedded, &ticket, Options::default()))
-        .await
-        .unwrap();
+    let shop =
+        soon("the founding", Registry::join(&embedded, &ticket, Options::default())).await.unwrap();
     agreed(&node, "shop", |agreed| agreed.is_voting).await;
 
     let sale = Command::Add { name: "sold".into(), add: 2 };
-    within("the sale", shop.submit(&sale)).await.unwrap().reply.unwrap();
+    soon("the sale", shop.submit(&sale)).await.unwrap().reply.unwrap();
     assert_eq!(done(&node, &["add", "shop", "sold", "3"]), "5");
-    let sold = within("the query", shop.query(|_, view| query::entry(view, "sold"))).await.unwrap();
+    let sold = soon("the query", shop.query(|_, view| query::entry(view, "sold"))).await.unwrap();
     assert_eq!(sold.unwrap().value, "5");
     assert_eq!(shop.health(&embedded).await.unwrap().condition, Condition::Voting);
 }

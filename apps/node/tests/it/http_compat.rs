@@ -10,7 +10,7 @@ use futures::future::join_all;
 use reqwest::{Method, RequestBuilder, Response, StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::support::{Node, http, within};
+use crate::support::{Node, http, soon};
 
 const FORM: &str = "Multipart/Form-Data; boundary=Edge";
 
@@ -104,7 +104,7 @@ async fn whoever_sends_much_at_once_gets_an_answer_to_each() {
         let (uploaded, published) = tokio::join!(upload(n), publish(n));
         [uploaded.unwrap().status(), published.unwrap().status()]
     }));
-    for statuses in within("all answers", all).await {
+    for statuses in soon("all answers", all).await {
         assert_eq!(statuses, [StatusCode::OK; 2]);
     }
 }

@@ -9,7 +9,7 @@ use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Node, aether, http, output, stderr, stdout, until, within};
+use crate::support::{Node, aether, http, output, soon, stderr, stdout, until};
 
 fn ok(node: &Node, line: &str) -> String {
     let done = output(&mut node.aether(&line.split(' ').collect::<Vec<_>>()));
@@ -63,12 +63,12 @@ async fn a_message_is_followed_over_two_hops() {
     let relayed = relay.topic::<String>("news").await.unwrap();
     let read = reader.topic::<String>("news").await.unwrap();
     let mut inbox = read.subscribe().await.unwrap();
-    within("both neighbours", relayed.wait_for_neighbours(2)).await;
+    soon("both neighbours", relayed.wait_for_neighbours(2)).await;
 
     body(post(author.client.url(), "/v1/topics/news/messages", json!("secret")).await).await;
-    let echo = within("the echo", events.next()).await.unwrap().unwrap();
+    let echo = soon("the echo", events.next()).await.unwrap().unwrap();
     let TopicEvent::Message { life, number, .. } = echo else { panic!("unexpected {echo:?}") };
-    within("the message", inbox.next()).await.unwrap();
+    soon("the message", inbox.next()).await.unwrap();
     let [far] = reader.arrivals("news").await.unwrap().envelopes[..] else { panic!("not one") };
     assert_eq!((far.author, far.life, far.first, far.count), (author_id, life, number, 1));
     let hops = [aether_mesh::Hop::Gossip(relay.id()), aether_mesh::Hop::Repair(relay.id())];
@@ -76,7 +76,7 @@ async fn a_message_is_followed_over_two_hops() {
     assert_eq!(relay.arrivals("news").await.unwrap().envelopes, [], "nobody had asked");
 
     read.publish(&"answer".to_owned()).await.unwrap();
-    within("the answer", events.next()).await.unwrap().unwrap();
+    soon("the answer", events.next()).await.unwrap().unwrap();
     let recorded = author.client.topic_arrivals("news").await.unwrap();
     let [own, answer] = recorded.envelopes[..] else { panic!("unexpected {recorded:?}") };
     assert_eq!((own.via, own.from, own.life, own.last), (TopicHop::Published, None, life, number));

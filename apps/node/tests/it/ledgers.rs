@@ -19,8 +19,8 @@ use futures::StreamExt as _;
 use serde_json::Value;
 
 use crate::support::{
-    Node, Running, aether, events_until, failure, http, output, read_line, stderr, stdout, until,
-    within,
+    Node, Running, aether, events_until, failure, http, output, read_line, soon, stderr, stdout,
+    until,
 };
 
 fn run(node: &Node, arguments: &[&str]) -> std::process::Output {
@@ -119,7 +119,7 @@ async fn who_has_coins_at_stake_votes() {
     assert!(few.contains("needs at least 10 coins"), "{few}");
     done(&two, &["stake", "coins", "20", "--from", "ada"]);
     let voters = async || one.client.ledger("coins").await.unwrap().validators.len();
-    within("another votes", async {
+    soon("another votes", async {
         while voters().await < 2 {
             // Produce blocks until the new validator set takes effect.
             done(&one, &["send", "coins", "main", "1"]);
@@ -127,7 +127,7 @@ async fn who_has_coins_at_stake_votes() {
     })
     .await;
     done(&two, &["unstake", "coins", "--from", "ada"]);
-    within("it votes no more", async {
+    soon("it votes no more", async {
         while voters().await > 1 {
             done(&one, &["send", "coins", "main", "1"]);
         }
@@ -156,7 +156,7 @@ async fn a_stake_for_another_member_is_accepted_unless_a_quorum_would_be_missing
     // longer does.
     done(&one, &stake);
     done(&one, &["stake", "coins", "300", "--deadline", "60s"]);
-    within("another votes", async {
+    soon("another votes", async {
         while one
             .client
             .group_members("coins")
@@ -350,14 +350,14 @@ async fn blocks_and_payments_are_reported_as_they_come_and_can_be_read_later() {
     let (first, second) = (pay("5"), pay("6"));
     let mut heights = Vec::new();
     for (id, amount) in [(first, 5), (second, 6)] {
-        let payment = within("a payment", payments.next()).await.unwrap().unwrap();
+        let payment = soon("a payment", payments.next()).await.unwrap().unwrap();
         assert_eq!((payment.id, payment.amount, payment.to), (id, amount, bob));
         heights.push(payment.height);
     }
     // Each block arrives once and in order, including those with the payments.
     let mut last = begun.height;
     while last < heights[1] {
-        let block = within("a block", blocks.next()).await.unwrap().unwrap();
+        let block = soon("a block", blocks.next()).await.unwrap().unwrap();
         assert_eq!(
             (block.height, block.transactions > 0),
             (last + 1, heights.contains(&(last + 1)))
@@ -366,7 +366,7 @@ async fn blocks_and_payments_are_reported_as_they_come_and_can_be_read_later() {
     }
     // A client that resumes after a payment receives the later ones.
     let mut rest = client.payment_events("dev", &bob, Some(heights[0])).await.unwrap();
-    assert_eq!(within("a payment", rest.next()).await.unwrap().unwrap().amount, 6);
+    assert_eq!(soon("a payment", rest.next()).await.unwrap().unwrap().amount, 6);
 
     // A client that is disconnected before its first event can resume too, because the stream
     // starts with an event id.

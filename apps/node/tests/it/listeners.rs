@@ -11,7 +11,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{Node, aether, aether_after, output, stderr, within};
+use crate::support::{Node, aether, aether_after, output, soon, stderr};
 
 const CONFIG: &str = "config.toml";
 /// Settings that enable every listener, including the CDN edge.
@@ -55,7 +55,7 @@ struct Connection(BufReader<TcpStream>);
 
 impl Connection {
     async fn open(node: &Node, listener: &str) -> Self {
-        let stream = within(listener, TcpStream::connect(address(node, listener))).await;
+        let stream = soon(listener, TcpStream::connect(address(node, listener))).await;
         Self(BufReader::new(stream.expect("the port is open")))
     }
 
@@ -69,7 +69,7 @@ impl Connection {
         let mut line = String::new();
         while !line.contains(text) {
             line.clear();
-            if within(text, self.0.read_line(&mut line)).await.unwrap_or(0) == 0 {
+            if soon(text, self.0.read_line(&mut line)).await.unwrap_or(0) == 0 {
                 return false;
             }
         }
@@ -79,7 +79,7 @@ impl Connection {
     /// Returns what arrives until the connection is closed or reset.
     async fn rest(mut self) -> String {
         let mut bytes = Vec::new();
-        let _ = within("the connection to end", self.0.read_to_end(&mut bytes)).await;
+        let _ = soon("the connection to end", self.0.read_to_end(&mut bytes)).await;
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }

@@ -12,7 +12,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{Node, aether, http, output, stderr, until, within};
+use crate::support::{Node, aether, http, output, soon, stderr, until};
 
 const LIMIT_MIB: u64 = 512;
 const MIB: usize = 1 << 20;
@@ -62,7 +62,7 @@ impl Capped {
 }
 
 async fn answer(request: reqwest::RequestBuilder) -> (u16, String) {
-    let response = within("a response", request.send()).await.unwrap();
+    let response = soon("a response", request.send()).await.unwrap();
     (response.status().as_u16(), response.text().await.unwrap())
 }
 
@@ -76,7 +76,7 @@ fn assert_refused((status, text): (u16, String), expected: u16, reason: &str) {
 async fn send(address: &str, parts: &[&[u8]]) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(address).await.unwrap();
     for part in parts {
-        let _ = within("the server to read", stream.write_all(part)).await;
+        let _ = soon("the server to read", stream.write_all(part)).await;
     }
     BufReader::new(stream)
 }
@@ -86,7 +86,7 @@ async fn expect_line(stream: &mut BufReader<TcpStream>, text: &str) {
     let mut line = String::new();
     while !line.contains(text) {
         line.clear();
-        assert!(within(text, stream.read_line(&mut line)).await.unwrap() > 0, "no {text}");
+        assert!(soon(text, stream.read_line(&mut line)).await.unwrap() > 0, "no {text}");
     }
 }
 
@@ -166,7 +166,7 @@ async fn a_store_refuses_what_does_not_fit_and_takes_writes() {
     // The stalled watches have not lost any events.
     let mut watcher = unread.pop().unwrap();
     drop((unread, unsent));
-    within("all events", watcher.read_exact(&mut vec![0; 9 * MIB])).await.unwrap();
+    soon("all events", watcher.read_exact(&mut vec![0; 9 * MIB])).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::support::{Node, aether, data, failure, http, output, stdout, until, within};
+use crate::support::{Node, aether, data, failure, http, output, soon, stdout, until};
 
 const STREAM: &str = "aether-overview/1";
 
@@ -48,7 +48,7 @@ async fn ask(viewer: &aether_mesh::Node, node: &Node, request: Value) -> Vec<Val
     let (mut writer, mut reader) = stream.into_frames(1 << 20);
     writer.send(request.to_string().into()).await.expect("the stream is open");
     let mut frames = Vec::new();
-    while let Ok(Some(frame)) = within("the answer", reader.next()).await {
+    while let Ok(Some(frame)) = soon("the answer", reader.next()).await {
         frames.push(serde_json::from_slice(&frame).expect("it is JSON"));
     }
     frames
@@ -142,7 +142,7 @@ async fn a_node_is_asked_only_while_somebody_looks_and_is_not_trusted() {
 
     node.client.overview().await.unwrap();
     for _ in ["the report", "the findings"] {
-        let stream = within("a request", incoming.next()).await.unwrap();
+        let stream = soon("a request", incoming.next()).await.unwrap();
         let (mut writer, mut reader) = stream.into_frames(1 << 20);
         reader.next().await.unwrap();
         let head = json!({ "answer": "ok", "name": "\u{1b}x".repeat(999), "status": 200 });

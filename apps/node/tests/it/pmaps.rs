@@ -6,7 +6,7 @@ use aether_node::{
 };
 use serde_json::{Value, json};
 
-use crate::support::{Node, failure, http, output, stderr, stdout, until, within};
+use crate::support::{Node, failure, http, output, soon, stderr, stdout, until};
 
 fn run(node: &Node, arguments: &[&str]) -> std::process::Output {
     output(&mut node.aether(&[&["pmap"], arguments].concat()))
@@ -183,7 +183,7 @@ async fn refusals_of_partitioned_maps_say_what_to_do() {
     assert!(stderr(&members).contains("aether pmap serve"), "{members:?}");
     let dots = failure(&run(&node, &["put", "m", "..", "1"]), 1);
     assert!(dots.contains("URL"), "{dots}");
-    within("this node to serve", node.client.serve_pmap("m")).await.unwrap();
+    soon("this node to serve", node.client.serve_pmap("m")).await.unwrap();
     assert_eq!(items("a%2Fb%20c").await.unwrap().status(), 204);
     let read = get("m/items/a%2Fb%20c?all=true&level=one").await.unwrap();
     assert_eq!(read.json::<Value>().await.unwrap(), json!([1]));

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::{
     secured::token,
     spaces::space_pair,
-    support::{Node, Running, failure, http, output, read_line, stderr, stdout, until, within},
+    support::{Node, Running, failure, http, output, read_line, soon, stderr, stdout, until},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -17,7 +17,7 @@ async fn who_is_at_a_document_is_shown_with_what_they_say() {
     let peer = first.client.status().await.unwrap().peer;
     let mut events = second.client.watch_presence("guests", "notes").await.unwrap();
     first.client.say_presence("guests", "notes", &json!({ "at": 3 })).await.unwrap();
-    let mut next = async || within("an event", events.next()).await.unwrap().unwrap();
+    let mut next = async || soon("an event", events.next()).await.unwrap().unwrap();
     let says = |value| PresenceEvent::Says(Present { peer, value });
     assert_eq!(next().await, says(json!({ "at": 3 })));
     let others = second.client.presence("guests", "notes").await.unwrap();

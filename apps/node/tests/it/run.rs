@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use serde_json::Value;
 
 use crate::support::{
-    Node, Running, aether, data, failure, output, read_line, stderr, stdout, until, within,
+    Node, Running, aether, data, failure, output, read_line, soon, stderr, stdout, until,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -46,7 +46,7 @@ async fn a_process_for_each_line_works_too() {
     let published = output(alice.aether(&["topic", "publish", "t", "-o", "json"]).stdin(input));
     let summary: Value = serde_json::from_str(&stdout(&published)).unwrap();
     assert_eq!(summary["published"], 1);
-    let event = within("the message", messages.next()).await.unwrap().unwrap();
+    let event = soon("the message", messages.next()).await.unwrap().unwrap();
     let TopicEvent::Message { value, author, number, .. } = event else { panic!("{event:?}") };
     assert_eq!((value.as_str(), number), ("hello", 1));
     assert_eq!(author, alice.client.status().await.unwrap().peer);
@@ -178,7 +178,7 @@ async fn logs_are_json_and_warn_of_tokens_in_the_clear() {
             }
         }
     });
-    let event = within("the node to be up", reading).await.unwrap();
+    let event = soon("the node to be up", reading).await.unwrap();
     assert!(event["fields"]["api"].as_str().unwrap().starts_with("http://127.0.0.1:"));
     node.signal("TERM");
     assert!(node.ended().await.success());
@@ -228,7 +228,7 @@ async fn a_log_that_nobody_reads_and_a_file_size_limit_stop_nothing() {
     until("the API", || async { file().is_some() }).await;
     program.signal("XFSZ");
     let client = file().unwrap().client().unwrap();
-    within("a write", client.create_space("s")).await.unwrap();
+    soon("a write", client.create_space("s")).await.unwrap();
     program.signal("TERM");
     assert!(program.ended().await.success());
 }

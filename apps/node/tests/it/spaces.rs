@@ -6,7 +6,7 @@ use aether_node::api::{MapBatch, MapEvent};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
-use crate::support::{Node, events_until, failure, http, output, stderr, stdout, until, within};
+use crate::support::{Node, events_until, failure, http, output, soon, stderr, stdout, until};
 
 /// Starts two nodes that share a space named `guests`.
 pub(crate) async fn space_pair(mesh: &str) -> (Node, Node) {
@@ -46,7 +46,7 @@ async fn what_one_node_puts_another_gets() {
     assert!(missing.contains("key \"ada\" not found"), "{missing}");
     let mut seen = Vec::new();
     while seen.len() < 3 {
-        match within("a change", events.next()).await.unwrap().unwrap() {
+        match soon("a change", events.next()).await.unwrap().unwrap() {
             MapEvent::Put { key, .. } | MapEvent::Removed { key, .. } => seen.push(key),
             event => assert!(matches!(event, MapEvent::Begun { .. }), "{event:?}"),
         }
@@ -205,7 +205,7 @@ async fn a_watch_goes_on_where_it_ended() {
         remove: Vec::new(),
     };
     let mut events = node.client.watch_map(&space, "m", None).await.unwrap();
-    let begun = within("the begin", events.next()).await.unwrap().unwrap();
+    let begun = soon("the begin", events.next()).await.unwrap().unwrap();
     let MapEvent::Begun { position: begin } = begun else { panic!("{begun:?}") };
     node.client.write_map(&space, "m", &batch(&["a", "b"])).await.unwrap();
     node.client.write_map(&space, "m", &batch(&["c"])).await.unwrap();
@@ -219,14 +219,14 @@ async fn a_watch_goes_on_where_it_ended() {
     // from that id replays both. The entry before that batch lists the map's name.
     assert_eq!(ids, [begin, begin + 1, begin + 2, begin + 3], "{text}");
     let mut rest = node.client.watch_map(&space, "m", Some(begin + 2)).await.unwrap();
-    within("the begin", rest.next()).await.unwrap().unwrap();
-    let next = within("a change", rest.next()).await.unwrap().unwrap();
+    soon("the begin", rest.next()).await.unwrap().unwrap();
+    let next = soon("a change", rest.next()).await.unwrap().unwrap();
     assert!(matches!(&next, MapEvent::Put { key, .. } if key == "c"), "{next:?}");
     // After a node is restored from a backup, its clients may resume from positions that the node
     // hasn't reached.
     let mut ahead = node.client.watch_map(&space, "m", Some(begin + 9)).await.unwrap();
-    within("the begin", ahead.next()).await.unwrap().unwrap();
-    assert_eq!(within("the reset", ahead.next()).await.unwrap().unwrap(), MapEvent::Rebuilt);
+    soon("the begin", ahead.next()).await.unwrap().unwrap();
+    assert_eq!(soon("the reset", ahead.next()).await.unwrap().unwrap(), MapEvent::Rebuilt);
     let command = ["map", "watch", &space, "m", "--after", &begin.to_string(), "--count", "3"];
     assert_eq!(stdout(&output(&mut node.aether(&command))), "a \"a\"\nb \"b\"\nc \"c\"\n");
     let late = ["map", "watch", &space, "m", "--count", "1", "--timeout", "100ms"];

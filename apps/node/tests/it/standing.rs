@@ -13,7 +13,7 @@ use futures::{Stream, StreamExt as _};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Node, failure, http, output, stderr, stdout, until, within};
+use crate::support::{Node, failure, http, output, soon, stderr, stdout, until};
 
 fn run(node: &Node, line: &str) -> Output {
     output(&mut node.aether(&Vec::from_iter(line.split(' '))))
@@ -34,7 +34,7 @@ async fn until_event(
     events: &mut (impl Stream<Item = SpaceEvent> + Unpin),
     is_it: impl Fn(&SpaceEvent) -> bool,
 ) {
-    while !is_it(&within("an event", events.next()).await.expect("the stream goes on")) {}
+    while !is_it(&soon("an event", events.next()).await.expect("the stream goes on")) {}
 }
 
 fn has_role(wanted: Option<&str>) -> impl Fn(&SpaceEvent) -> bool {
@@ -107,7 +107,7 @@ async fn what_a_program_writes_is_watched_listed_found_and_deleted() {
     assert!(contents.maps == ["ages"] && contents.documents == ["list"], "{contents:?}");
     assert_eq!(done(&node, "doc show s list"), "{\n  \"tea\": true\n}\n");
     let write = || node.client.write_document("s", "list", None, "milk".to_owned());
-    assert_eq!(within("the switch", patches.next()).await.unwrap().unwrap(), DocumentEvent::Missed);
+    assert_eq!(soon("the switch", patches.next()).await.unwrap().unwrap(), DocumentEvent::Missed);
     let base = node.client.document("s", "list", None).await.unwrap().version;
     let based = node.client.write_document("s", "list", Some(&base), "milk".to_owned()).await;
     assert!(based.unwrap_err().to_string().contains("has no text"));
@@ -119,7 +119,7 @@ async fn what_a_program_writes_is_watched_listed_found_and_deleted() {
     assert!(failure(&run(&node, "doc delete s list"), 1).contains("pass --yes"));
     done(&node, "doc delete s list --yes");
     until_event(&mut events, |event| *event == SpaceEvent::Deleted { name: "list".into() }).await;
-    within("the document's stream to end", patches.count()).await;
+    soon("the document's stream to end", patches.count()).await;
     assert!(failure(&run(&node, "doc delete s list --yes"), 1).contains("not found"));
     until("the deletion", || async { space.contents().unwrap().documents.is_empty() }).await;
     for _ in 0..2 {

@@ -1,7 +1,6 @@
 //! Shared test helpers, which run the real program in its own folder, on free ports.
 
 use std::{
-    future::Future,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     path::{Path, PathBuf},
     process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio},
@@ -10,39 +9,12 @@ use std::{
 };
 
 use aether_node::{ApiFile, Client};
+pub(crate) use aether_wait::{DEADLINE, soon, until};
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 use tempfile::TempDir;
 
-/// A generous deadline: exceeding it indicates a bug.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
-
 /// How the system says that a file is missing. Windows translates its words.
 pub(crate) const NOT_FOUND: &str = if cfg!(windows) { "(os error 2)" } else { "No such file" };
-
-/// Awaits a future, and panics with `what` if it exceeds the deadline.
-pub(crate) async fn within<F: Future>(what: &str, future: F) -> F::Output {
-    match tokio::time::timeout(DEADLINE, future).await {
-        Ok(output) => output,
-        Err(_) => panic!("timed out after {DEADLINE:?} waiting for {what}"),
-    }
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn until<F, Fut>(what: &str, mut condition: F)
-where
-    F: FnMut() -> Fut,
-    Fut: Future<Output = bool>,
-{
-    within(what, async {
-        // Most conditions run the program, which takes the processor from the nodes.
-        let mut pause = Duration::from_millis(20);
-        while !condition().await {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(300));
-        }
-    })
-    .await;
-}
 
 /// Returns a command for the program, with its own home folder and without the user's variables.
 pub(crate) fn aether(home: &Path) -> Command {
@@ -135,7 +107,7 @@ impl Running {
 
     /// Waits for the program to exit.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
-        within("the program to end", async {
+        soon("the program to end", async {
             loop {
                 if let Some(status) = self.0.try_wait().expect("the program is ours") {
                     return status;
@@ -167,7 +139,7 @@ pub(crate) async fn read_line(
         from.read_line(&mut line).expect("the output is UTF-8");
         (line, from)
     });
-    within("a line of output", reading).await.expect("reading does not panic")
+    soon("a line of output", reading).await.expect("reading does not panic")
 }
 
 /// A running node.
@@ -199,7 +171,7 @@ impl Node {
         command.args(flags).stderr(Stdio::piped());
         let mut program = Running::start(&mut command);
         let data = data(home.path());
-        let file = within("the API", async {
+        let file = soon("the API", async {
             loop {
                 if let Ok(Some(file)) = ApiFile::read(&data) {
                     return file;
@@ -296,7 +268,7 @@ pub(crate) async fn events_until(request: reqwest::RequestBuilder, text: &str) -
     let mut response = request.send().await.expect("the node runs");
     let mut all = String::new();
     while !all.contains(text) {
-        let chunk = within(text, response.chunk()).await.expect("the stream is whole");
+        let chunk = soon(text, response.chunk()).await.expect("the stream is whole");
         all.push_str(&String::from_utf8_lossy(&chunk.expect("the stream goes on")));
     }
     all

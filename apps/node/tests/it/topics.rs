@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use reqwest::StatusCode;
 use tokio::task::JoinSet;
 
-use crate::support::{Node, Running, failure, http, output, read_line, until, within};
+use crate::support::{Node, Running, failure, http, output, read_line, soon, until};
 
 fn text(event: TopicEvent) -> String {
     match event {
@@ -40,9 +40,9 @@ async fn a_line_goes_from_one_program_to_another_at_the_same_node() {
     let published = chat.publish("news", lines("mine"), 0, wait).await.unwrap();
     assert_eq!((published.published, published.neighbours), (1, 0));
     node.client.publish("news", lines("it works"), 0, wait).await.unwrap();
-    assert_eq!(text(within("a message", own.next()).await.unwrap().unwrap()), "it works");
+    assert_eq!(text(soon("a message", own.next()).await.unwrap().unwrap()), "it works");
     for line in ["mine", "it works"] {
-        assert_eq!(text(within("a message", all.next()).await.unwrap().unwrap()), line);
+        assert_eq!(text(soon("a message", all.next()).await.unwrap().unwrap()), line);
     }
     let (line, _) = read_line(reader.lines()).await;
     assert_eq!(line, "mine\n");
@@ -79,7 +79,7 @@ async fn who_publishes_more_than_fits_hears_that_nobody_reads() {
     let node = Node::start("full", &[]).await;
     let lines = (0..100).map(|_| Ok::<_, std::io::Error>("x".repeat(60_000)));
     let lines = futures::stream::iter(lines.collect::<Vec<_>>());
-    let failed = within("the answer", node.client.publish("t", lines, 0, Duration::ZERO)).await;
+    let failed = soon("the answer", node.client.publish("t", lines, 0, Duration::ZERO)).await;
     let Err(ClientError::Refused(problem)) = failed else { panic!("{failed:?}") };
     // The node buffers 4 MiB.
     assert_eq!((problem.status, problem.published), (504, Some(69)), "{problem:?}");
@@ -90,7 +90,7 @@ async fn who_publishes_more_than_fits_hears_that_nobody_reads() {
 async fn a_stream_of_no_service_fails() {
     let node = Node::start("no service", &[]).await;
     let url = format!("{}/v1/services/nobody/x/items", node.client.url());
-    let said = within("the end", async {
+    let said = soon("the end", async {
         http().post(url).json(&1).send().await.unwrap().text().await.unwrap()
     })
     .await;

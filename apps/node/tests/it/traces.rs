@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use self::collector::{Collector, KEY};
-use crate::support::{Node, aether, failure, http, output, stderr, stdout, until, within};
+use crate::support::{Node, aether, failure, http, output, soon, stderr, stdout, until};
 
 /// The context in which the tests send their requests.
 const CALLER: Trace = Trace { trace: [0xab; 16], span: [0xcd; 8], flags: 1 };
@@ -124,7 +124,7 @@ async fn a_request_through_an_edge_two_services_a_store_and_a_task_is_one_trace(
     let tasks = Tasks::connect(&program, "default");
     let done = async { drop(tasks.finished(task).await) };
     let work = Worker::new(&tasks, ["mail"]).run(|_| async { Ok(Vec::new()) }, done);
-    within("the task", work).await.unwrap();
+    soon("the task", work).await.unwrap();
 
     assert_counted(&node, r#"client_calls_total{service="shop",outcome="ok"} 1"#).await;
     assert_counted(&node, r#"etcd_requests_total{method="Put",outcome="ok"} 1"#).await;
@@ -178,7 +178,7 @@ async fn push_by_nats(node: &Node) {
     let mut lines = BufReader::new(reader).lines();
     let connect = "CONNECT {\"headers\":true,\"no_responders\":true}\r\nSUB reply 1\r\n";
     writer.write_all(format!("{connect}{push}").as_bytes()).await.expect("it reads");
-    while let Some(line) = within("a reply", lines.next_line()).await.expect("it answers") {
+    while let Some(line) = soon("a reply", lines.next_line()).await.expect("it answers") {
         if line.contains(r#""seq":1"#) {
             return;
         } else if line.starts_with("NATS/1.0 503") {

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, io::Write as _, process::Stdio};
 
-use crate::support::{Node, Running, aether, failure, output, within};
+use crate::support::{Node, Running, aether, failure, output, soon};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partial_publish_reports_where_to_resume() {
@@ -27,9 +27,9 @@ async fn a_blob_that_has_not_come_is_not_reported_as_had() {
     let home = tempfile::tempdir().unwrap();
     let mut get = aether(home.path());
     let mut get = Running::start(get.args(["blob", "get", &"0".repeat(64), "--api", &url]));
-    let _connection = within("the request", silent.accept()).await.unwrap();
+    let _connection = soon("the request", silent.accept()).await.unwrap();
     get.signal("INT");
-    assert_eq!(within("the command to end", get.ended()).await.code(), Some(130));
+    assert_eq!(soon("the command to end", get.ended()).await.code(), Some(130));
 }
 
 #[test]

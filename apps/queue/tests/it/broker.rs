@@ -31,7 +31,9 @@ pub(crate) async fn members<const N: usize>() -> [(Node, Broker); N] {
         all.push((node.clone(), Broker::join(&node, &ticket, Options::default()).await.unwrap()));
     }
     for (_, broker) in &all {
-        soon(broker.wait_for(|status| status.membership.voters.len() == N)).await.unwrap();
+        soon("all voters", broker.wait_for(|status| status.membership.voters.len() == N))
+            .await
+            .unwrap();
     }
     all.try_into().unwrap()
 }
@@ -52,7 +54,7 @@ where
     F: Future<Output = Result<Vec<u8>, Failure>> + Send + 'static,
 {
     let done = async { drop(tasks.finished(id).await) };
-    soon(Worker::new(tasks, ["q"]).concurrency(2).run(handler, done)).await.unwrap();
+    soon("the worker", Worker::new(tasks, ["q"]).concurrency(2).run(handler, done)).await.unwrap();
     tasks.get(id).await.unwrap()
 }
 
@@ -116,7 +118,7 @@ async fn stopping_worker_releases_tasks_after_the_grace_period() {
         std::future::pending()
     };
     let worker = Worker::new(&tasks, ["q"]).name("w").grace(Duration::from_millis(10));
-    soon(worker.run(handler, started.notified())).await.unwrap();
+    soon("the worker", worker.run(handler, started.notified())).await.unwrap();
     let task = tasks.get(id).await.unwrap();
     assert_eq!((task.state, task.attempts), (TaskState::Ready, 0));
     assert_eq!(broker.workers().await.unwrap()[0].name, "w");
@@ -140,7 +142,7 @@ async fn non_member_works_through_the_gateway() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    soon(withdrawn).await;
+    soon("the withdrawal", withdrawn).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,14 +176,14 @@ async fn messages_keep_the_order_of_their_calls_and_a_reader_follows() {
     try_join_all((1..=3000).map(publish)).await.unwrap();
     let mut read = Vec::new();
     while read.len() < 1500 {
-        read.extend(soon(reader.next()).await.unwrap());
+        read.extend(soon("a message", reader.next()).await.unwrap());
     }
     assert!(read.iter().all(|message| message.payload == message.sequence.to_string().as_bytes()));
     assert_eq!(stream.purge("s.1", Keep::Last(2)).await, Ok(1498));
     let shown = r#"aether_queue_stream_messages{broker="test",stream="s"} 1502"#;
     assert!(node.metrics().encode().contains(shown));
     stream.delete().await.unwrap();
-    assert!(matches!(soon(reader.next()).await, Err(Error::NotFound(..))));
+    assert!(matches!(soon("a message", reader.next()).await, Err(Error::NotFound(..))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,7 +202,7 @@ async fn messages_in_flight_on_a_long_link_keep_their_order_under_a_new_leader()
     };
     let heir = heir.secret_key().public();
     let moving = async {
-        soon(at_leader.next()).await.unwrap();
+        soon("a message", at_leader.next()).await.unwrap();
         leader.transfer_leadership(&heir).await.unwrap();
     };
     tokio::join!(publishing, moving);

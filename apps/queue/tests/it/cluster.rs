@@ -15,7 +15,7 @@ async fn three() -> Vec<Server> {
         servers.push(Server::on(node.spawn().await.unwrap(), Options::default()).await);
     }
     for server in &servers {
-        soon(server.until_metric("routes 2")).await;
+        soon("a metric", server.until_metric("routes 2")).await;
     }
     servers
 }
@@ -107,7 +107,7 @@ async fn stopped_server_is_forgotten_and_resyncs_on_restart() {
         let mut leaver = servers[index].client("SUB gone 1\n").await;
         sync(&mut leaver, &servers[0]).await;
         servers[index].task.shutdown().await;
-        soon(servers[0].until_metric("routes 1")).await;
+        soon("a metric", servers[0].until_metric("routes 1")).await;
         assert!(stayer.flush("PUB gone r 0\n\n").await.contains("NATS/1.0 503"));
 
         servers[index] = Server::on(servers[index].node.clone(), Options::default()).await;
@@ -140,7 +140,7 @@ async fn all_routes_together_have_a_budget_for_subscriptions() {
     for name in ["first", "second"] {
         let peer = Node::builder(Preset::Local).seeds(server.node.addresses().await.unwrap());
         let peer = peer.spawn().await.unwrap();
-        let mut route = soon(async {
+        let mut route = soon("a route", async {
             loop {
                 if let Ok(stream) = peer.open_stream(server.node.id(), "nats/1").await {
                     return stream;
@@ -156,7 +156,7 @@ async fn all_routes_together_have_a_budget_for_subscriptions() {
         route.write_all((all + &last).as_bytes()).await.unwrap();
         route.flush().await.unwrap();
         let mut lines = BufReader::new(route).lines();
-        while soon(lines.next_line()).await.unwrap().unwrap() != "PONG" {}
+        while soon("a line", lines.next_line()).await.unwrap().unwrap() != "PONG" {}
         let mut client = server.client("SUB r 1\n").await;
         let heard = client.flush(&format!("PUB {name}{} r 0\n\n", &deep[1..])).await;
         assert_eq!(heard.contains("NATS/1.0 503"), name == "second");

@@ -4,7 +4,7 @@ use aether_queue::streams::{NewMessage, StreamConfig};
 use futures::future::try_join_all;
 use serde_json::Value;
 
-use crate::{Client, Server, broker::members, eventually, jetstream::start_server, soon};
+use crate::{Client, Server, broker::members, jetstream::start_server, soon, until};
 
 /// Returns a server whose stream `s` holds `count` messages, and a client of that server.
 async fn with_messages(count: usize) -> (Server, Client) {
@@ -51,7 +51,7 @@ async fn push_consumer_balances_workers_across_servers() {
     let mut far = servers[1].client("SUB out q 1\nSUB far 2\n").await;
     for (server, subject) in servers.iter().zip(["far", "near"]) {
         let mut asker = server.client("SUB inbox 1\n").await;
-        eventually(async || asker.has_responder(subject).await).await;
+        until("a responder", async || asker.has_responder(subject).await).await;
     }
     let mut admin = servers[0].client("SUB inbox 1\n").await;
     admin.put_consumer(r#""durable_name":"c","deliver_subject":"out","deliver_group":"q""#).await;
@@ -82,8 +82,10 @@ async fn inactive_push_consumer_is_deleted_despite_unacked_messages() {
     client.put_consumer(&format!(r#""deliver_subject":"out","ack_policy":"all",{times}"#)).await;
     subscriber.message().await;
     drop(subscriber);
-    eventually(async || client.call("CONSUMER.INFO.s.c", "").await["error"]["err_code"] == 10014)
-        .await;
+    until("the consumer to go", async || {
+        client.call("CONSUMER.INFO.s.c", "").await["error"]["err_code"] == 10014
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,7 +98,7 @@ async fn lowering_max_deliver_applies_to_pending_redeliveries() {
     client.request(line.split(' ').nth(3).unwrap(), "-NAK").await;
     let lowered = client.put_consumer(&format!(r#"{settings},"max_deliver":1"#)).await;
     assert_eq!(lowered["num_ack_pending"], 0);
-    assert!(soon(listener.message()).await.0.contains("MAX_DELIVERIES.s.c"));
+    assert!(soon("an advisory", listener.message()).await.0.contains("MAX_DELIVERIES.s.c"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use aether_queue::{
     tasks::TaskSpec,
 };
 
-use crate::{broker::members, eventually, jetstream::start_server};
+use crate::{broker::members, jetstream::start_server, until};
 
 async fn max_bytes(broker: &Broker) -> Option<u64> {
     broker.stream(DEAD_LETTERS).status().await.unwrap().config.max_bytes
@@ -28,7 +28,7 @@ async fn dead_letters_are_limited_to_a_share_of_the_quota() {
         stream.publish(NewMessage::new("s", vec![0; 30_000])).await.unwrap();
         let delivery = consumer.fetch(1, Duration::ZERO).await.unwrap().remove(0);
         consumer.nak(&delivery, Duration::ZERO).await.unwrap();
-        eventually(async || max_bytes(&broker).await == Some(100_000)).await;
+        until("the new limit", async || max_bytes(&broker).await == Some(100_000)).await;
     }
     let status = broker.stream(DEAD_LETTERS).status().await.unwrap();
     assert_eq!((status.messages, status.last), (3, 20));
@@ -37,7 +37,7 @@ async fn dead_letters_are_limited_to_a_share_of_the_quota() {
     broker.set_quota(800_000).await.unwrap();
     assert_eq!(max_bytes(&broker).await, Some(200_000));
     broker.set_quota(200_000).await.unwrap();
-    eventually(async || max_bytes(&broker).await == Some(50_000)).await;
+    until("the new limit", async || max_bytes(&broker).await == Some(50_000)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -56,7 +56,7 @@ async fn protocol_errors_are_reported_before_disconnecting() {
     ] {
         assert_eq!(server.raw().await.flush(sent).await, format!("-ERR '{error}'\n"));
     }
-    soon(server.until_metric("clients 0")).await;
+    soon("a metric", server.until_metric("clients 0")).await;
 }
 
 #[tokio::test]
@@ -97,6 +97,6 @@ async fn slow_consumer_is_disconnected_without_affecting_others() {
     for _ in 0..16 {
         assert_eq!(publisher.flush(&large).await, "");
     }
-    soon(server.until_metric("slow_consumers_total 1")).await;
+    soon("a metric", server.until_metric("slow_consumers_total 1")).await;
     assert_eq!(publisher.flush("SUB a 1\nPUB a 0\n\n").await, "MSG a 1 0\n\n");
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     Client, Server,
     broker::{beside, members},
-    eventually, soon,
+    soon, until,
 };
 
 pub(crate) async fn start_server((node, broker): (Node, Broker)) -> Server {
@@ -41,7 +41,7 @@ impl Client {
                 }
             }
         };
-        soon(ask).await
+        soon("a reply", ask).await
     }
 
     /// Makes a request under `$JS.API`, and returns the response.
@@ -102,7 +102,7 @@ async fn tasks_from_a_server_without_a_broker_need_the_gateway() {
     client.request("$TASKS.PUSH.mail.eu", "hello").await;
     assert_eq!(broker.tasks().get(2).await.unwrap().spec.queue, "mail.eu");
     drop(gateway);
-    eventually(async || !client.has_responder("$TASKS.PUSH.mail").await).await;
+    until("no responder", async || !client.has_responder("$TASKS.PUSH.mail").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,7 +116,7 @@ async fn two_brokers_in_a_mesh_keep_their_streams_and_consumers_apart() {
     stranger.call("STREAM.CREATE.t", r#"{"name":"t"}"#).await;
     stranger.flush("UNSUB 1\nSUB last 2\n").await;
     let mut client = one.client("SUB inbox 1\nSUB out 2\n").await;
-    eventually(async || client.has_responder("last").await).await;
+    until("a responder", async || client.has_responder("last").await).await;
     assert!(!client.has_responder("t").await);
 
     client.call("STREAM.CREATE.s", r#"{"name":"s"}"#).await;
@@ -163,7 +163,7 @@ async fn only_one_server_sends_push_deliveries_and_advisories() {
     let [one, other] = members().await;
     let one = start_server(one).await;
     let other = start_server(other).await;
-    soon(one.until_metric("routes 1")).await;
+    soon("a metric", one.until_metric("routes 1")).await;
     let mut client = other.client("SUB inbox 1\n").await;
     client.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s"}"#).await;
     let settings = r#""deliver_subject":"out","ack_policy":"explicit","max_deliver":1"#;

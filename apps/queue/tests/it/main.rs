@@ -16,25 +16,12 @@ use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
 use aether_mesh::{Node, Preset};
 use aether_queue::nats::{Door, Options};
+use aether_wait::{soon, until};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
     task::JoinSet,
 };
-
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), future).await.expect("timed out after 60 seconds")
-}
-
-/// Waits until a condition holds.
-async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
-    let poll = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    soon(poll).await;
-}
 
 /// A node with a NATS listener, which runs until dropped.
 struct Server {
@@ -89,7 +76,7 @@ impl Client {
     /// Returns the next line, or an empty string at the end of the stream.
     async fn line(&mut self) -> String {
         let mut line = String::new();
-        soon(self.0.read_line(&mut line)).await.unwrap();
+        soon("a line", self.0.read_line(&mut line)).await.unwrap();
         line.replace("\r\n", "\n")
     }
 

@@ -29,7 +29,10 @@ async fn fill(broker: &Broker) -> Task {
     let mut spec = TaskSpec::new(QUEUE, "plan");
     spec.lease = Some(HOUR);
     broker.tasks().push(spec).await.unwrap();
-    soon(broker.tasks().lease("planner", &[QUEUE.into()], 1, HOUR)).await.unwrap().remove(0)
+    soon("a lease", broker.tasks().lease("planner", &[QUEUE.into()], 1, HOUR))
+        .await
+        .unwrap()
+        .remove(0)
 }
 
 async fn assert_intact(broker: &Broker, task: &Task) {
@@ -131,6 +134,6 @@ async fn a_slot_tells_its_watchers() {
     let slot = BrokerSlot::default();
     let mut watcher = slot.watch();
     slot.set(Some(broker));
-    soon(watcher.changed()).await.unwrap();
+    soon("a change", watcher.changed()).await.unwrap();
     assert!(watcher.borrow().is_some());
 }

@@ -16,7 +16,7 @@ use aether_queue::{
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
-use crate::{Server, eventually, jetstream::start_server, soon};
+use crate::{Server, jetstream::start_server, soon, until};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -54,7 +54,7 @@ impl Mesh {
         let key = public_key(&member.id()).unwrap();
         member.hold(self.issuer.admit(key, role, wall_now(), HOUR, None).unwrap()).await.unwrap();
         let known = || self.node.access_of(&member.id()).map(|access| access.role);
-        eventually(async || known() == Some(role)).await;
+        until("the role", async || known() == Some(role)).await;
     }
 
     async fn start_server(&self) -> Server {
@@ -73,8 +73,8 @@ struct Route(BufReader<Stream>);
 impl Route {
     async fn open(from: &Node, to: &Node) -> Self {
         // A server closes a route when it learns of another role for its peer.
-        eventually(async || from.access_of(&to.id()).is_some()).await;
-        eventually(async || to.access_of(&from.id()).is_some()).await;
+        until("admission", async || from.access_of(&to.id()).is_some()).await;
+        until("admission", async || to.access_of(&from.id()).is_some()).await;
         Self(BufReader::new(from.open_stream(to.id(), "nats/1").await.unwrap()))
     }
 
@@ -100,7 +100,7 @@ impl Route {
                 line.clear();
             }
         };
-        soon(search).await;
+        soon("the search", search).await;
         line
     }
 }
@@ -155,7 +155,7 @@ async fn a_subscription_at_a_reader_does_not_drain_a_push_consumer() {
     let outside = Server::on(mesh.member(Role::Reader).await, Options::default()).await;
     let _listener = outside.client("SUB out 1\n").await;
     let mut client = server.client("SUB inbox 1\n").await;
-    eventually(async || client.has_responder("out").await).await;
+    until("a responder", async || client.has_responder("out").await).await;
     let info = client.put_consumer(r#""durable_name":"c","deliver_subject":"out""#).await;
     assert!(info["push_bound"].is_null() && info["num_pending"] == 1, "{info}");
 }
@@ -180,7 +180,7 @@ async fn an_open_route_follows_the_role_of_its_peer() {
 
     let key = public_key(&member.id()).unwrap();
     mesh.node.revoke(Revocation::sign(&mesh.issuer, key, wall_now()).unwrap()).await.unwrap();
-    soon(server.until_metric("routes 0")).await;
+    soon("a metric", server.until_metric("routes 0")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,7 +213,7 @@ async fn reader_cannot_join_or_write_even_with_a_ticket() {
     mesh.set_role(&member, Role::Writer).await;
     let stream = Broker::join(&member, &ticket, options).await.unwrap().stream("s");
     let message = NewMessage::new("s", "as a writer").with_id("once");
-    eventually(async || stream.publish(message.clone()).await.is_ok()).await;
+    until("a publication", async || stream.publish(message.clone()).await.is_ok()).await;
     mesh.set_role(&member, Role::Reader).await;
     assert!(matches!(stream.delete().await, Err(Error::Unavailable(_))));
     assert_eq!(mesh.broker.stream("s").status().await.unwrap().messages, 2);

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use libp2p::{Swarm, SwarmBuilder, swarm::SwarmEvent};
 
 use super::*;
-use crate::support::{shutdown, until, within};
+use crate::support::{shutdown, soon, until};
 
 /// Returns a node's addresses on one transport.
 async fn over(node: &Node, transport: &str) -> Vec<Multiaddr> {
@@ -149,7 +149,7 @@ async fn a_stranger_without_a_capability_gets_no_protocol() {
     for transport in ["/tcp/", "/quic-v1"] {
         let mut swarm = plain();
         swarm.dial(over(&target, transport).await.remove(0)).unwrap();
-        within("the connection to end", async {
+        soon("the connection to end", async {
             loop {
                 match swarm.select_next_some().await {
                     SwarmEvent::ConnectionClosed { .. } => return,
@@ -169,7 +169,7 @@ async fn a_stranger_without_a_capability_gets_no_protocol() {
 async fn a_node_of_an_open_mesh_gets_nothing() {
     let target = Admin::found("open-one").member(Role::Writer).spawn().await.unwrap();
     let open = builder("open-one").seeds(target.addresses().await.unwrap()).spawn().await.unwrap();
-    within("some attempts", async {
+    soon("some attempts", async {
         tokio::time::sleep(Duration::from_secs(3)).await;
     })
     .await;
@@ -220,7 +220,7 @@ async fn a_borrowed_or_forged_capability_gets_nothing() {
     for shown in [others.encode(), forged, vec![], vec![7; 60_000]] {
         for transport in ["/tcp/", "/quic-v1"] {
             let address = over(&target, transport).await.remove(0);
-            let answer = within("the answer", liar::show(&key, address, &shown)).await;
+            let answer = soon("the answer", liar::show(&key, address, &shown)).await;
             assert_eq!(answer, [1], "no member, and nothing more");
         }
     }
@@ -235,7 +235,7 @@ async fn an_admins_node_renews_whom_it_refuses_and_earlier_releases_hear_the_ref
     let lapsed = admin.admit(&key, Role::Writer, wall_now() - 2 * HOUR);
     let address = over(&target, "/tcp/").await.remove(0);
     let shown = lapsed.capability.encode();
-    let answer = within("the answer", liar::show(&key, address, &shown)).await;
+    let answer = soon("the answer", liar::show(&key, address, &shown)).await;
     // An earlier release reads only the refusal code and disconnects.
     let renewed = Capability::decode(&answer[3..]).unwrap();
     let (genesis, none) = (admin.genesis(), Revocations::default());

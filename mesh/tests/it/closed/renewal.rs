@@ -3,7 +3,7 @@
 use aether_mesh::access::{CLOCK_SKEW, Role, wall_now};
 
 use super::*;
-use crate::support::{all_know_all, nodes, shutdown, until, within};
+use crate::support::{all_know_all, nodes, shutdown, soon, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_joins_by_an_invite_and_talks() {
@@ -16,9 +16,9 @@ async fn a_member_joins_by_an_invite_and_talks() {
     all_know_all(&nodes).await;
     let topic = nodes[1].topic::<String>("t").await.unwrap();
     let mut inbox = nodes[2].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
-    within("a reader", topic.wait_for_neighbours(1)).await;
+    soon("a reader", topic.wait_for_neighbours(1)).await;
     topic.publish(&"hello".to_owned()).await.unwrap();
-    assert_eq!(within("the message", inbox.next()).await.unwrap().value, "hello");
+    assert_eq!(soon("the message", inbox.next()).await.unwrap().value, "hello");
 
     until("the admin's node to make them members in full", || async {
         nodes[1..].iter().all(|node| !node.access().unwrap().provisional)

@@ -5,12 +5,13 @@ use std::{collections::BTreeSet, process::Command, thread};
 use crate::house::{root, workspace};
 
 /// These build no engine, so they don't ask for the shared features.
-const APART: [&str; 5] = [
+const APART: [&str; 6] = [
     "aether-chaos",
     "aether-checks",
     "aether-features",
     "aether-features-external",
     "aether-rules",
+    "aether-wait",
 ];
 
 const ADVICE: &str = "run `cargo hakari generate`, and see testnet/features/src/lib.rs";

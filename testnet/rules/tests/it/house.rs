@@ -81,7 +81,9 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
                     develops || from == "testnet/features"
                 }
                 // Any package may use these in its tests.
-                "testnet/checks" | "testnet/sim" => develops || from.starts_with("testnet/"),
+                "testnet/checks" | "testnet/sim" | "testnet/wait" => {
+                    develops || from.starts_with("testnet/")
+                }
                 "testnet/chaos" => from == "testnet/lab",
                 // A test from outside shares no mistake with the program.
                 _ if from == "testnet/chaos" => false,

@@ -22,7 +22,7 @@ use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use self::wire::Wire;
 use super::founded;
 use crate::support::{
-    Node, Running, aether, data, events_until, http, output, stderr, stdout, until, within,
+    Node, Running, aether, data, events_until, http, output, soon, stderr, stdout, until,
 };
 
 const DOCS: &str = include_str!("../../../../../docs/operations/closed-mesh.md");
@@ -64,7 +64,7 @@ async fn is_answered<T>(call: impl AsyncFn() -> Result<T, Error>) -> bool {
             }
         }
     };
-    within("the gateway", repeat).await
+    soon("the gateway", repeat).await
 }
 
 /// The node that hosts the store, the broker and a site. Its API requires tokens.
@@ -193,7 +193,7 @@ impl<'a> Member<'a> {
     /// request is lost if it is in flight while the nodes replace their connection.
     async fn request(&self, subject: &str, body: &str) -> String {
         let is_final = |answer: &String| !NOT_YET.iter().any(|text| answer.contains(text));
-        within(subject, async {
+        soon(subject, async {
             loop {
                 let (mut client, inbox) = self.nats().await;
                 let answer = timeout(PATIENCE, client.request(subject, &inbox, body)).await;

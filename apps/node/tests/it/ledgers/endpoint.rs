@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::{net::TcpListener, task::JoinSet};
 
 use super::done;
-use crate::support::{Node, http, until, within};
+use crate::support::{Node, http, soon, until};
 
 /// Each route below `/v1/ledgers` that reads, and what its answer must have after [`make_calls`].
 /// In place of `{height}`, a later one will do.
@@ -130,7 +130,7 @@ async fn a_follower_that_has_missed_blocks_answers_as_of_them() {
         tokio::time::sleep(Duration::from_millis(50)).await;
         two.program.signal("CONT");
     };
-    let (answers, ()) = tokio::join!(within("the answers", reads), resume);
+    let (answers, ()) = tokio::join!(soon("the answers", reads), resume);
     for ((route, wanted), answer) in READS.into_iter().zip(answers) {
         let has = |height| answer.contains(&fill(wanted, &Receipt { height, ..last }));
         assert!((last.height..last.height + 100).any(has), "{route}: {answer}");

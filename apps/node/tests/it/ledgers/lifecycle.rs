@@ -9,7 +9,7 @@ use aether_node::api::{GroupMembers, LedgerPayment};
 use serde_json::Value;
 
 use super::{done, run};
-use crate::support::{Node, data, failure, stderr, until, within};
+use crate::support::{Node, data, failure, soon, stderr, until};
 
 const MESH: &str = "years of a club";
 
@@ -94,7 +94,7 @@ async fn a_club_keeps_its_money_though_machines_are_lost_and_a_backup_is_brought
     for _ in 1..4 {
         club.add(&ticket).await;
     }
-    within("the first payment", async {
+    soon("the first payment", async {
         while !run(&club.nodes[0], &["send", "coins", "ada", "10"]).status.success() {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }

@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::{done, run};
-use crate::support::{Node, aether, data, output, stderr, stdout, within};
+use crate::support::{Node, aether, data, output, soon, stderr, stdout};
 
 const PROGRAMS: usize = 10;
 const DICE: Domain = Domain::new("aether test payments v1");
@@ -241,7 +241,7 @@ async fn a_payment_follows_its_node_to_another_port() {
     let sending = std::thread::spawn(move || output(command.env("AETHER_PASSWORD", "tea")));
     // The old port answers until the transaction is submitted.
     loop {
-        let program = within("a request", old_port.accept()).await.unwrap().0;
+        let program = soon("a request", old_port.accept()).await.unwrap().0;
         if forward(program, TcpStream::connect(node.address()).await.unwrap(), true).await.is_err()
         {
             break;

@@ -14,7 +14,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use super::{Connection, start};
 use crate::{
     secured::Authority,
-    support::{DEADLINE, Node, output, stderr, until, within},
+    support::{DEADLINE, Node, output, soon, stderr, until},
 };
 
 const WITH_TLS: [&str; 4] = ["etcd", "nats", "site", "api"];
@@ -49,7 +49,7 @@ async fn connect(
     assert!(listener != "nats" || connection.hears("INFO").await);
     let name = "localhost".try_into().expect("it is a name");
     let handshake = TlsConnector::from(Arc::new(config)).connect(name, connection.0.into_inner());
-    within("a handshake", handshake).await
+    soon("a handshake", handshake).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,7 +111,7 @@ async fn client_authorities_are_reloaded_and_only_probes_need_no_certificate() {
         let request = format!("GET /{path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
         probe.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
-        within("the response", probe.read_to_string(&mut response)).await.unwrap();
+        soon("the response", probe.read_to_string(&mut response)).await.unwrap();
         assert_eq!(response.split(' ').nth(1), Some(status), "{path}");
     }
     for _ in 0..30 {

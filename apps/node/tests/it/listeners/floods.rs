@@ -7,7 +7,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpListener;
 
 use super::{Connection, LISTENERS, create_store_and_broker, greet, start};
-use crate::support::{Node, until, within};
+use crate::support::{Node, soon, until};
 
 const LOW_LIMIT: &str = "ulimit -n 256";
 const IDLE_CLIENTS: usize = 1000;
@@ -116,7 +116,7 @@ async fn the_requests_of_one_connection_to_the_edge_count_against_the_limit() {
         let request = Request::get(format!("http://a/{number}")).body(Body::empty()).unwrap();
         Box::pin(sender.send_request(request))
     });
-    let first = within("a refusal", futures::future::select_all(requests));
+    let first = soon("a refusal", futures::future::select_all(requests));
     let response = tokio::select! {
         (response, ..) = first => response.unwrap(),
         ended = connection => panic!("{ended:?}"),

@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 use tokio::{io::BufReader, net::TcpListener};
 
 use super::{ALL_LISTENERS, CONFIG, Connection, create_store_and_broker, greet, start};
-use crate::support::{Node, Running, aether_after, until, within};
+use crate::support::{Node, Running, aether_after, soon, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(windows, ignore = "needs Unix: signals")]
@@ -55,7 +55,7 @@ async fn a_worker_under_nohup_outlives_a_hangup() {
 async fn visit(node: &Node, origin: &TcpListener, head: &str) -> (Connection, Connection) {
     let mut visitor = Connection::open(node, "site").await;
     visitor.send(&format!("{head}\r\nHost: a\r\n\r\n")).await;
-    let (stream, _) = within("the edge", origin.accept()).await.expect("it is reachable");
+    let (stream, _) = soon("the edge", origin.accept()).await.expect("it is reachable");
     let mut server = Connection(BufReader::new(stream));
     assert!(server.hears("HTTP/1.1").await);
     (visitor, server)
@@ -112,7 +112,7 @@ async fn systemd_is_told_of_readiness_and_of_a_stop() {
         let node = start(&format!("export NOTIFY_SOCKET='{}'", path.display()), "").await;
         let told = async |expected: &str| {
             let mut state = Vec::with_capacity(64);
-            within(expected, systemd.recv_buf(&mut state)).await.unwrap();
+            soon(expected, systemd.recv_buf(&mut state)).await.unwrap();
             assert_eq!(state, expected.as_bytes());
         };
         told("READY=1").await;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::support::{DEADLINE, within};
+use crate::support::{DEADLINE, soon};
 
 #[test]
 fn urls_are_checked() {
@@ -78,7 +78,7 @@ async fn sent(options: &ClientOptions, call: impl AsyncFnOnce(&Client)) -> (Stri
         }
         head
     };
-    let (head, ()) = tokio::join!(within("a request", read), call(&client));
+    let (head, ()) = tokio::join!(soon("a request", read), call(&client));
     (head, client)
 }
 

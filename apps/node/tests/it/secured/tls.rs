@@ -11,7 +11,7 @@ use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, KeyP
 use tempfile::TempDir;
 
 use super::{elsewhere, own_certificate, token};
-use crate::support::{DEADLINE, NOT_FOUND, Node, aether, failure, http, output, stderr, within};
+use crate::support::{DEADLINE, NOT_FOUND, Node, aether, failure, http, output, soon, stderr};
 
 /// A certificate authority, with a folder for the files that it issues.
 pub(crate) struct Authority {
@@ -105,7 +105,7 @@ async fn the_wrong_scheme_is_reported() {
     // Silent connections don't block other clients, and are eventually closed.
     let address = secret.client.url().strip_prefix("https://").unwrap();
     let silent: Vec<_> = (0..8).map(|_| std::net::TcpStream::connect(address).unwrap()).collect();
-    within("an answer", secret.client.status()).await.unwrap();
+    soon("an answer", secret.client.status()).await.unwrap();
     let reading = tokio::task::spawn_blocking(move || {
         for mut stream in silent {
             stream.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -115,7 +115,7 @@ async fn the_wrong_scheme_is_reported() {
             }
         }
     });
-    within("the silent ones to be put off", reading).await.unwrap();
+    soon("the silent ones to be put off", reading).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

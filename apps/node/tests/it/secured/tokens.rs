@@ -8,8 +8,7 @@ use serde_json::Value;
 
 use super::{elsewhere, token};
 use crate::support::{
-    Node, Running, aether, assert_private, data, failure, http, output, stderr, stdout, until,
-    within,
+    Node, Running, aether, assert_private, data, failure, http, output, soon, stderr, stdout, until,
 };
 
 const ROLES: [&str; 3] = ["reader", "writer", "admin"];
@@ -286,7 +285,7 @@ async fn secrets_are_not_logged_nor_shown() {
     assert!(revoked.status.success(), "{}", stderr(&revoked));
     let void = narrow.status().await.unwrap_err();
     node.signal("TERM");
-    assert!(within("the node to end", node.ended()).await.success());
+    assert!(soon("the node to end", node.ended()).await.success());
     let log = fs::read_to_string(log).unwrap();
     assert!(log.contains("API request denied"), "what happened is logged");
     let mut help = aether(home.path());
@@ -329,5 +328,5 @@ async fn a_revocation_ends_streams_though_the_command_does_not_reach_the_node() 
 
     assert!(revoke(&reader).status.success());
     assert!(client.status().await.is_err());
-    within("the stream's end", async { while let Some(Ok(_)) = events.next().await {} }).await;
+    soon("the stream's end", async { while let Some(Ok(_)) = events.next().await {} }).await;
 }

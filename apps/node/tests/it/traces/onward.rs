@@ -6,7 +6,7 @@ use aether_mesh::traces::Trace;
 use serde_json::{Value, json};
 
 use super::{CALLER, collector::Collector, run, start, stop, traced};
-use crate::support::{Node, Running, http, within};
+use crate::support::{Node, Running, http, soon};
 
 /// Reads the data of the first `count` events of a stream.
 async fn events(mut stream: reqwest::Response, count: usize) -> Vec<Value> {
@@ -19,7 +19,7 @@ async fn events(mut stream: reqwest::Response, count: usize) -> Vec<Value> {
         if events.len() >= count {
             return events;
         }
-        let chunk = within("an event", stream.chunk()).await.expect("it runs");
+        let chunk = soon("an event", stream.chunk()).await.expect("it runs");
         text.push_str(&String::from_utf8_lossy(&chunk.expect("the stream stays open")));
     }
 }

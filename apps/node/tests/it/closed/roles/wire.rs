@@ -5,7 +5,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::within;
+use crate::support::soon;
 
 /// A connection that translates line endings: `\n` in the test, and `\r\n` on the wire.
 pub(super) struct Wire(BufReader<TcpStream>);
@@ -22,7 +22,7 @@ impl Wire {
 
     pub(super) async fn line(&mut self) -> String {
         let mut line = String::new();
-        within("a line", self.0.read_line(&mut line)).await.expect("the server writes text");
+        soon("a line", self.0.read_line(&mut line)).await.expect("the server writes text");
         line
     }
 
