@@ -131,10 +131,13 @@ async fn status_follows_the_copies_and_the_founders_ticket_outlives_the_founder(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_member_saves_and_recovers_and_the_others_stop_when_they_return() {
-    let ([a, b, c], old_ticket) = three("outages-recover", "kv create", "kv join").await;
+    let ([a, mut b, c], old_ticket) = three("outages-recover", "kv create", "kv join").await;
     ok(&a, "kv put tea 1");
     assert_eq!(ok(&b, "kv get tea"), "1");
-    let lost = [kill(b), kill(c)];
+    // The copy of a killed member may lack what it had just applied, and this one is saved below.
+    b.program.signal("TERM");
+    b.program.ended().await;
+    let lost = [b.home, kill(c)];
     let saved = run(&a, "kv backup last");
     assert!(stdout(&saved).contains("1 keys") && stderr(&saved).contains("may lack"), "{saved:?}");
     let ticket = ok(&a, "kv recover");
