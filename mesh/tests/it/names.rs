@@ -35,10 +35,15 @@ async fn dns_server(records: Vec<(&str, RData)>) -> (Server<Catalog>, SocketAddr
     let mut catalog = Catalog::new();
     catalog.upsert(zone.into(), vec![Arc::new(handler)]);
     let mut server = Server::new(catalog);
-    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    // A port that is free for UDP may be taken for TCP.
+    let (udp, tcp) = loop {
+        let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        if let Ok(tcp) = TcpListener::bind(udp.local_addr().unwrap()).await {
+            break (udp, tcp);
+        }
+    };
     let address = udp.local_addr().unwrap();
     server.register_socket(udp);
-    let tcp = TcpListener::bind(address).await.unwrap();
     server.register_listener(tcp, Duration::from_secs(5), 64);
     (server, address)
 }

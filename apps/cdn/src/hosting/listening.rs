@@ -33,6 +33,20 @@ pub(super) async fn bind(
     Ok((socket, bound))
 }
 
+/// Binds one port for both UDP and TCP. With port 0, the system chooses for UDP alone, so a choice
+/// that is taken for TCP is made again.
+async fn bind_dns(address: SocketAddr) -> Result<(UdpSocket, TcpListener, SocketAddr), HostError> {
+    let failed = |source| HostError::Bind { port: Port::Dns, address, source };
+    let mut retries = if address.port() == 0 { 100 } else { 0 };
+    loop {
+        let udp = UdpSocket::bind(address).await.map_err(failed)?;
+        match bind(Port::Dns, udp.local_addr().map_err(failed)?).await {
+            Err(_) if retries > 0 => retries -= 1,
+            bound => return bound.map(|(tcp, address)| (udp, tcp, address)),
+        }
+    }
+}
+
 /// The running servers. Dropping this closes all their connections.
 #[derive(Default)]
 pub(super) struct Servers {
@@ -101,9 +115,7 @@ impl Servers {
         if let Some(rate) = options.rate {
             server = server.rate(rate);
         }
-        let failed = |source| HostError::Bind { port: Port::Dns, address: options.listen, source };
-        let udp = UdpSocket::bind(options.listen).await.map_err(failed)?;
-        let (tcp, address) = bind(Port::Dns, udp.local_addr().map_err(failed)?).await?;
+        let (udp, tcp, address) = bind_dns(options.listen).await?;
         tracing::info!(%address, names = ?routing.names.borrow().keys(), "serving DNS");
         let serving = server.run_until(udp, tcp, self.stopping());
         self.tasks.get_mut().spawn(serving);
