@@ -110,6 +110,8 @@
 //! A replica owns its rows as an [`Overlay`] over a base: it reads the base directly, and outputs
 //! changes. The driver writes them in order and reports when they are synced. A read error is
 //! treated like a failed write. One stream per peer carries messages in order.
+//!
+//! [`Overlay`]: crate::proto::rows::Overlay
 
 mod branch_limiter;
 mod carrying;
