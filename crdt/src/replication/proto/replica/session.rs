@@ -289,7 +289,8 @@ impl Session {
     ) -> Result<(), IngestError<B::Error>> {
         self.progress.version = Some(version);
         let is_equal = cx.synced.digest() == theirs;
-        let (due, own) = (cx.next_idle_hello(), PushCursor::synced(cx));
+        let due = cx.next_idle_hello();
+        let own = PushCursor::synced(cx);
         if is_equal {
             self.due = due;
             self.sending.confirmed = self.sending.confirmed.max(own.tip.number);
@@ -438,7 +439,8 @@ impl Session {
         self.sending.walkers.clear();
         self.sending.own = self.may_read.then_some(advertised);
         for (feed, row) in cx.synced.rows().iter().filter(|_| self.may_read) {
-            let (theirs, empty) = (rows.get(feed), Row::empty(*feed));
+            let theirs = rows.get(feed);
+            let empty = Row::empty(*feed);
             if (omits_equal && theirs.is_none()) || theirs == Some(row) {
                 continue;
             }

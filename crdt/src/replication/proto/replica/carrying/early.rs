@@ -42,7 +42,8 @@ impl EarlyCopies {
 
 /// Returns the first local entry of this input that has operations.
 fn first_written<B: Base>(writer: &Writer<'_, B>) -> Result<Option<Entry>, B::Error> {
-    let (store, own) = (writer.store(), writer.signers.feed());
+    let store = writer.store();
+    let own = writer.signers.feed();
     for (_, at) in writer.log.news().held.iter().filter(|(id, _)| Some(id.feed) == own) {
         if let Some((_, local, tip)) = store.order(at.before()).next().transpose()?
             && let Some(entry) = store.entry(local, tip)?
@@ -55,7 +56,8 @@ fn first_written<B: Base>(writer: &Writer<'_, B>) -> Result<Option<Entry>, B::Er
 }
 
 fn copy_early<B: Base>(writer: &mut Writer<'_, B>, document: Collection) -> Result<(), B::Error> {
-    let (author, wall) = (writer.signers.me(), writer.wall);
+    let author = writer.signers.me();
+    let wall = writer.wall;
     let mut early = Vec::new();
     let mut copied = BTreeSet::new();
     visit_entries(writer.store().rows(), document, |_, entry, source| {

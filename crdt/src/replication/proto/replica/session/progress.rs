@@ -72,7 +72,8 @@ impl Session {
 
     /// Says why syncing with the peer doesn't get through, if it doesn't.
     pub(crate) fn problem(&self, signers: &Signers, has_late_feeds: bool) -> Option<Warning> {
-        let (peer, progress) = (self.peer, &self.progress);
+        let peer = self.peer;
+        let progress = &self.progress;
         if progress.denials_received >= MIN_SIGHTINGS {
             return Some(Warning::Denied { peer });
         }
@@ -164,7 +165,8 @@ impl Session {
         cx: &mut Context<'_, B>,
         &PeerRows { rows: ref theirs, omits_equal, .. }: &PeerRows,
     ) -> Result<(), B::Error> {
-        let (store, rows) = (cx.log.store(), cx.synced.rows());
+        let store = cx.log.store();
+        let rows = cx.synced.rows();
         let mut gaps = BTreeMap::new();
         let mut held = BTreeMap::new();
         let omitted = rows.keys().filter(|feed| !omits_equal && !theirs.contains_key(feed));
