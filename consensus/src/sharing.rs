@@ -19,6 +19,10 @@ mod handle;
 mod journal;
 #[cfg(feature = "net")]
 mod metrics;
+// For the mempools of `aether-ledger` and `aether-evm`. It may change with any release.
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub mod nonces;
 pub mod proto;
 #[cfg(feature = "net")]
 mod switchboard;

@@ -14,7 +14,7 @@ use aether_ledger_client::{Address, Receipt, Transaction, TransactionId};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument as _;
 
-use self::{peers::Peers, queue::Entry, task::MempoolTask};
+use self::{peers::Peers, queue::Verified, task::MempoolTask};
 use crate::{
     error::{CallError, MempoolError},
     ledger::{Application, Ledger},
@@ -114,11 +114,27 @@ impl<A: Application> Clone for Mempool<A> {
 }
 
 enum Request<A: Application> {
-    Add { entry: Box<Entry>, next: u64, reply: oneshot::Sender<Result<Pending<A>, MempoolError>> },
-    Find { id: TransactionId, reply: oneshot::Sender<Option<Pending<A>>> },
-    Share { id: TransactionId, reply: oneshot::Sender<()> },
-    Take { offers: Vec<(Offer, Entry, u64)>, reply: oneshot::Sender<()> },
-    NextNonce { account: Address, reply: oneshot::Sender<Result<u64, SubmitError>> },
+    Add {
+        entry: Box<Verified>,
+        next: u64,
+        reply: oneshot::Sender<Result<Pending<A>, MempoolError>>,
+    },
+    Find {
+        id: TransactionId,
+        reply: oneshot::Sender<Option<Pending<A>>>,
+    },
+    Share {
+        id: TransactionId,
+        reply: oneshot::Sender<()>,
+    },
+    Take {
+        offers: Vec<(Offer, Verified, u64)>,
+        reply: oneshot::Sender<()>,
+    },
+    NextNonce {
+        account: Address,
+        reply: oneshot::Sender<Result<u64, SubmitError>>,
+    },
 }
 
 /// Sends a request to the task, and waits for its reply.
@@ -227,7 +243,7 @@ impl<A: Application> Mempool<A> {
             (_, Some(outcome)) => return Ok(Pending::resolved(id, Ok(outcome?))),
             (next, None) => next?,
         };
-        let entry = Box::new(Entry::new(id, transaction));
+        let entry = Box::new(Verified::new(id, transaction));
         Ok(request(&self.requests, |reply| Request::Add { entry, next, reply }).await??)
     }
 

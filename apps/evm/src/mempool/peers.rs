@@ -2,12 +2,12 @@
 
 use aether_consensus::{
     SubmitError,
-    sharing::{Offer, Pool},
+    sharing::{Offer, Pool, nonces::Source},
 };
 use alloy_primitives::{Address, B256, Bytes, keccak256};
 use futures::future::BoxFuture;
 
-use super::{Mempool, queue::Source};
+use super::Mempool;
 use crate::env::{now, wall};
 
 impl Mempool {
@@ -62,11 +62,7 @@ impl Mempool {
         self.change(|queue| {
             for (offer, checked) in offers.into_iter().zip(checked) {
                 let Ok((transaction, next)) = checked else { continue };
-                let source = match offer {
-                    Offer { is_own: true, .. } => Source::Client,
-                    Offer { prevails: true, .. } => Source::Arbiter,
-                    _ => Source::Peer,
-                };
+                let source = Source::of(&offer);
                 if queue.add(&transaction, next, wall().saturating_sub(offer.age), source).is_ok() {
                     self.sharing.keep(transaction.hash.0, offer);
                 } else if let Some(rival) = queue.rival(&transaction) {

@@ -11,7 +11,7 @@ use aether_task::spawn_blocking;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use super::{Request, catch_up, queue::Entry, request};
+use super::{Request, catch_up, queue::Verified, request};
 use crate::{
     ledger::{Application, Ledger},
     signatures::SignatureCache,
@@ -27,7 +27,7 @@ pub(super) struct Peers<A: Application> {
 
 impl<A: Application> Peers<A> {
     /// Returns the offers that are new and signed.
-    async fn verify(&self, offers: Vec<Offer>) -> Result<Vec<(Offer, Entry)>, SubmitError> {
+    async fn verify(&self, offers: Vec<Offer>) -> Result<Vec<(Offer, Verified)>, SubmitError> {
         let chain = self.group.id();
         let new = offers.into_iter().filter_map(|offer| {
             let transaction = Transaction::decode(&offer.bytes).ok()?;
@@ -38,7 +38,7 @@ impl<A: Application> Peers<A> {
         let signed = spawn_blocking(move || {
             let verified = signatures.verify_all(&chain, &transactions);
             let all = offers.into_iter().zip(transactions).zip(verified);
-            all.filter_map(|((offer, signed), id)| Some((offer, Entry::new(id.ok()?, signed))))
+            all.filter_map(|((offer, signed), id)| Some((offer, Verified::new(id.ok()?, signed))))
                 .collect()
         });
         signed.await.map_err(|_| SubmitError::Closed)

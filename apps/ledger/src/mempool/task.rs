@@ -8,7 +8,7 @@ use std::{
 
 use aether_consensus::{
     Applied, Group, SubmitError,
-    sharing::{Event, Offer, Sharing},
+    sharing::{Event, Offer, Sharing, nonces::Source},
 };
 use aether_core::Hash;
 use aether_ledger_client::{Address, Receipt, TransactionId};
@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     Bounds, Outcome, Pending, Request,
-    queue::{Entry, Queue, Source},
+    queue::{Entry, Queue, Verified},
 };
 use crate::{
     error::{CallError, MempoolError},
@@ -147,7 +147,7 @@ impl<A: Application> MempoolTask<A> {
             Request::Add { entry, next, reply } => {
                 let sender = entry.sender;
                 let nonce = entry.transaction.nonce;
-                let added = self.add(*entry, next, Duration::ZERO);
+                let added = self.add(*entry, next, Source::Client, Duration::ZERO);
                 self.refresh_if_stuck(sender).await;
                 let is_shared = |entry: &Entry| self.sharing.has(entry.id.0.as_bytes());
                 if self.queue.is_held_up(&sender, nonce, is_shared) {
@@ -182,7 +182,7 @@ impl<A: Application> MempoolTask<A> {
     fn with_nonce(&self, sender: Address, nonce: u64) -> impl Iterator<Item = &Entry> {
         let place = |byte| (sender, nonce, TransactionId(Hash::from_bytes([byte; 32])));
         let sent = self.sent.range(place(0)..=place(u8::MAX));
-        sent.map(|(_, entry)| entry).chain(self.queue.get(&sender, nonce))
+        sent.map(|(_, entry)| entry).chain(self.queue.waiting().get(&sender, nonce))
     }
 
     fn share_nonce(&self, sender: Address, nonce: u64) {
@@ -197,15 +197,10 @@ impl<A: Application> MempoolTask<A> {
     }
 
     /// Queues the valid transactions of other members, or of the journal.
-    async fn on_offers(&mut self, offers: Vec<(Offer, Entry, u64)>) {
+    async fn on_offers(&mut self, offers: Vec<(Offer, Verified, u64)>) {
         let mut senders = BTreeSet::new();
-        for (offer, mut entry, next) in offers {
-            entry.source = match offer {
-                Offer { is_own: true, .. } => Source::Own,
-                Offer { prevails: true, .. } => Source::Arbiter,
-                _ => Source::Peer,
-            };
-            let Entry { id, sender, .. } = entry;
+        for (offer, entry, next) in offers {
+            let Verified { id, sender, .. } = entry;
             let nonce = entry.transaction.nonce;
             // A late copy must not revive what a client was told is refused.
             let known = self.find(&id).and_then(|pending| pending.outcome());
@@ -214,7 +209,7 @@ impl<A: Application> MempoolTask<A> {
             }) {
                 continue;
             }
-            match self.add(entry, next, Duration::from_millis(offer.age)) {
+            match self.add(entry, next, Source::of(&offer), Duration::from_millis(offer.age)) {
                 Ok(_) => self.sharing.keep(*id.0.as_bytes(), offer),
                 // The other member must learn what it has lost to.
                 Err(_) => self.share_nonce(sender, nonce),
@@ -232,7 +227,8 @@ impl<A: Application> MempoolTask<A> {
         let census = self.queue.census(self.sent.values(), time);
         self.ticks = if census.ready == 0 { 0 } else { self.ticks.saturating_add(1) };
         if self.ticks >= STALLED_TICKS {
-            self.sent.values().chain(self.queue.entries()).for_each(|entry| self.share(entry));
+            let all = self.sent.values().chain(self.queue.waiting().entries());
+            all.for_each(|entry| self.share(entry));
         }
         self.sharing.report(&census);
     }
@@ -249,7 +245,13 @@ impl<A: Application> MempoolTask<A> {
         Some(Pending { id: *id, outcome: self.outcomes.get(id)?.outcome.subscribe() })
     }
 
-    fn add(&mut self, entry: Entry, next: u64, age: Duration) -> Result<Pending<A>, MempoolError> {
+    fn add(
+        &mut self,
+        entry: Verified,
+        next: u64,
+        source: Source,
+        age: Duration,
+    ) -> Result<Pending<A>, MempoolError> {
         let id = entry.id;
         let nonce = entry.transaction.nonce;
         if let Some(pending) = self.find(&id)
@@ -258,7 +260,7 @@ impl<A: Application> MempoolTask<A> {
             return Ok(pending);
         }
         let sender = entry.sender;
-        for evicted in self.queue.add(entry, next, self.time().saturating_sub(age))? {
+        for evicted in self.queue.add(entry, next, source, self.time().saturating_sub(age))? {
             let is_rival = evicted.sender == sender && evicted.transaction.nonce == nonce;
             let why = if is_rival { MempoolError::Replaced } else { MempoolError::Full };
             self.resolve(evicted.id, Err(why.into()));
@@ -412,7 +414,7 @@ impl<A: Application> MempoolTask<A> {
     /// Tries another member's transaction whose turn has come. If that member finds it refused,
     /// the nonce must be free here too.
     async fn drop_if_refused(&mut self, entry: Entry) {
-        let Entry { id, sender, transaction, .. } = entry;
+        let Verified { id, sender, transaction, .. } = entry.item;
         let nonce = transaction.nonce;
         let tried = self.group.query_local(move |ledger, view| {
             match ledger.would_charge(view, &transaction) {

@@ -1,3 +1,4 @@
+use aether_consensus::sharing::nonces::TAKEOVER_TICKS;
 use alloy_consensus::{SignableTransaction as _, TxLegacy};
 use alloy_primitives::{Signature, keccak256};
 use proptest::{collection::vec, prelude::*};
@@ -49,8 +50,10 @@ fn a_replacement_pays_a_tenth_more_and_loses_to_an_original_that_was_sent() {
     queue.settle(&transaction(1, 0, 100), Ok(()));
     assert_eq!(replacement.try_recv().unwrap(), Err(Refusal::NonceTooLow { next: 1, nonce: 0 }));
     assert_eq!(queue.counts(), (0, 0));
-    assert!(!outbids(&transaction(1, 0, 0), &transaction(1, 0, 0)));
-    assert!(outbids(&transaction(1, 0, 1), &transaction(1, 0, 0)));
+    let priced =
+        |price| Queued { transaction: transaction(1, 0, price), is_sent: false, waiter: None };
+    assert!(!priced(0).outbids(&priced(0)));
+    assert!(priced(1).outbids(&priced(0)));
 }
 
 #[test]
@@ -61,9 +64,10 @@ fn transactions_behind_a_gap_are_bounded_and_expire() {
     }
     assert_eq!(queue.insert(transaction(1, 1025, 1), 0, 0).unwrap_err(), Refusal::PoolFull);
     queue.insert(transaction(2, 0, 1), 0, 0).unwrap();
-    assert_eq!(queue.expire_gapped(GAPPED_LIFETIME - 1), [Address::repeat_byte(1)]);
+    let lifetime = u64::try_from(GAPPED_LIFETIME.as_millis()).unwrap();
+    queue.expire_gapped(lifetime - 1);
     assert_eq!(queue.counts(), (1, 1024));
-    queue.expire_gapped(GAPPED_LIFETIME);
+    queue.expire_gapped(lifetime);
     assert_eq!(queue.counts(), (1, 0));
 }
 
@@ -101,9 +105,9 @@ fn the_node_with_the_next_nonce_sends_the_run_until_others_take_over() {
     for (sender, nonce) in [(1, 1), (2, 0), (2, 1)] {
         queue.add(&transaction(sender, nonce, 1), 0, 0, Source::Peer).unwrap();
     }
-    for tick in 1..=waves::TAKEOVER_TICKS {
+    for tick in 1..=TAKEOVER_TICKS {
         assert_eq!(wave(&queue, 9), [(1, 0), (1, 1)]);
-        assert_eq!(queue.on_tick(false).len(), usize::from(tick == waves::TAKEOVER_TICKS));
+        assert_eq!(queue.on_tick(false).len(), usize::from(tick == TAKEOVER_TICKS));
     }
     assert_eq!(wave(&queue, 9).len(), 4);
 }
@@ -174,7 +178,7 @@ proptest! {
             let ready = content.iter().filter(|(_, is_ready)| *is_ready).count();
             prop_assert_eq!(queue.counts(), (ready, content.len() - ready));
             prop_assert_eq!(queue.wave(100 * GAS).len(), ready);
-            prop_assert_eq!(queue.bytes, 100 * content.len());
+            prop_assert_eq!(queue.census(0).bytes, 100 * queue.by_hash.len());
         }
     }
 }

@@ -10,19 +10,26 @@ const NOW: Duration = Duration::from_millis(100);
 
 const BOUNDS: Bounds = Bounds { count: 6, bytes: 1 << 20, each: 4, patience: Duration::ZERO };
 
-fn entry(account: u8, nonce: u64, fee: u64) -> Entry {
+fn entry(account: u8, nonce: u64, fee: u64) -> Verified {
     let chain = GroupId::from_hash(Hash::from_bytes([7; 32]));
     let signers = Signers::one(SecretKey::from_bytes([account; 32]).public());
     let mut transaction = Transaction::new(&chain, signers, nonce, &()).unwrap();
     transaction.fee = fee;
-    Entry::new(transaction.id(&chain), transaction)
+    Verified::new(transaction.id(&chain), transaction)
+}
+
+impl Queue {
+    /// Adds a client's transaction, whose account has used no nonce.
+    fn offer(&mut self, new: Verified) -> Result<Vec<Entry>, MempoolError> {
+        self.add(new, 0, Source::Client, NOW)
+    }
 }
 
 /// Returns a queue with these transactions, from accounts that have used no nonce.
 fn waiting(entries: impl IntoIterator<Item = (u8, u64, u64)>) -> Queue {
     let mut queue = Queue::new(BOUNDS);
     for (account, nonce, fee) in entries {
-        assert_eq!(queue.add(entry(account, nonce, fee), 0, NOW), Ok(vec![]));
+        assert_eq!(queue.offer(entry(account, nonce, fee)), Ok(vec![]));
     }
     queue
 }
@@ -50,13 +57,11 @@ fn what_is_too_long_for_now_waits() {
 fn a_place_is_taken_for_a_tenth_more() {
     let mut queue = waiting([(1, 0, 100), (1, 1, 100)]);
     let taken = Err(MempoolError::Taken { nonce: 0, fee: 100 });
-    assert_eq!(queue.add(entry(1, 0, 109), 0, NOW), taken);
-    assert_eq!(
-        queue.add(entry(1, 0, 111), 0, NOW),
-        Ok(vec![Entry { since: NOW, ..entry(1, 0, 100) }])
-    );
+    assert_eq!(queue.offer(entry(1, 0, 109)), taken);
+    let replaced = queue.offer(entry(1, 0, 111)).unwrap();
+    assert_eq!(Vec::from_iter(replaced.into_iter().map(|old| old.item)), [entry(1, 0, 100)]);
     assert_eq!(fees(&mut queue), [111, 100]);
-    assert_eq!(queue.add(entry(1, 1, 1000), 0, NOW), Err(MempoolError::Going { nonce: 1 }));
+    assert_eq!(queue.offer(entry(1, 1, 1000)), Err(MempoolError::Going { nonce: 1 }));
 }
 
 #[test]
@@ -64,18 +69,18 @@ fn a_full_queue_evicts_the_cheapest_without_dependents() {
     let mut queue =
         waiting([(1, 0, 5), (1, 1, 20), (2, 0, 10), (3, 0, 30), (3, 1, 30), (4, 0, 40)]);
     assert_eq!(
-        queue.add(entry(5, 0, 10), 0, NOW),
+        queue.offer(entry(5, 0, 10)),
         Err(MempoolError::Full),
         "it pays no more than others"
     );
-    let left = queue.add(entry(5, 0, 50), 0, NOW).unwrap();
+    let left = queue.offer(entry(5, 0, 50)).unwrap();
     assert_eq!(left.iter().map(|entry| entry.transaction.fee).collect::<Vec<_>>(), [10]);
     assert_eq!(
-        queue.add(entry(1, 2, 60), 0, NOW),
+        queue.offer(entry(1, 2, 60)),
         Err(MempoolError::Full),
         "its own account's come before it"
     );
-    let left = queue.add(entry(6, 0, 60), 0, NOW).unwrap();
+    let left = queue.offer(entry(6, 0, 60)).unwrap();
     assert_eq!(left[0].transaction.fee, 20, "not the first of that account");
     assert_eq!(fees(&mut queue), [60, 50, 40, 30, 30, 5]);
 }
@@ -86,7 +91,7 @@ fn a_fee_bump_in_a_full_queue_evicts_only_its_rival() {
     for bounds in [Bounds { count: 2, ..BOUNDS }, by_bytes] {
         for other in [50, 110] {
             let mut queue = Queue { bounds, ..waiting([(1, 0, 100), (2, 0, other)]) };
-            assert_eq!(queue.add(entry(1, 0, 120), 0, NOW).map(|left| left.len()), Ok(1));
+            assert_eq!(queue.offer(entry(1, 0, 120)).map(|left| left.len()), Ok(1));
             assert_eq!(fees(&mut queue), [120, other]);
         }
     }
@@ -95,8 +100,8 @@ fn a_fee_bump_in_a_full_queue_evicts_only_its_rival() {
 #[test]
 fn an_account_has_no_more_than_its_part() {
     let mut queue = waiting([0, 1, 2, 3].map(|nonce| (1, nonce, 1)));
-    assert_eq!(queue.add(entry(1, 4, 100), 0, NOW), Err(MempoolError::Many { most: 4 }));
-    assert!(queue.add(entry(1, 3, 100), 0, NOW).is_ok(), "it takes another's place");
+    assert_eq!(queue.offer(entry(1, 4, 100)), Err(MempoolError::Many { most: 4 }));
+    assert!(queue.offer(entry(1, 3, 100)).is_ok(), "it takes another's place");
 }
 
 #[test]
@@ -116,7 +121,7 @@ fn one_whose_place_was_taken_is_given_back() {
     let first = queue.take(usize::MAX).unwrap();
     let second = queue.take(usize::MAX).unwrap();
     assert_eq!(queue.on_failed(first, false), None);
-    assert!(queue.add(entry(1, 1, 9), 0, NOW).is_ok(), "the first was refused, so all may change");
+    assert!(queue.offer(entry(1, 1, 9)).is_ok(), "the first was refused, so all may change");
     assert_eq!(queue.on_failed(second.clone(), true), Some(second));
 }
 
@@ -127,7 +132,7 @@ fn a_refused_one_leaves_its_nonce_to_another() {
     assert_eq!(queue.on_failed(refused, false), None);
     assert_eq!(queue.take(usize::MAX), None);
     assert_eq!(queue.stuck().len(), 1);
-    assert!(queue.add(entry(1, 0, 7), 0, NOW).is_ok());
+    assert!(queue.offer(entry(1, 0, 7)).is_ok());
     assert_eq!(fees(&mut queue), [7, 2]);
 }
 
@@ -146,18 +151,19 @@ fn nothing_waits_for_ever() {
     let mut queue = waiting([(1, 0, 1), (2, 1, 2)]);
     let mut expiring = entry(3, 0, 3);
     expiring.transaction.expires = 150;
-    queue.add(expiring, 0, NOW).unwrap();
+    queue.offer(expiring).unwrap();
     assert!(queue.expire(150, NOW).is_empty());
     assert_eq!(queue.expire(151, NOW).len(), 1);
     assert_eq!(queue.expire(151, NOW + Duration::from_millis(1)).len(), 2);
-    assert_eq!((queue.len, queue.bytes, queue.accounts.len()), (0, 0, 0));
+    assert_eq!(queue.waiting.totals(), Census::default());
+    assert!(queue.heads.ranks.is_empty() && queue.tails.ranks.is_empty());
 }
 
 #[test]
 fn the_member_with_the_next_nonce_sends_the_run_until_others_take_over() {
     let mut queue = waiting([(1, 0, 1)]);
     for (account, nonce, fee) in [(1, 1, 2), (2, 0, 3), (2, 1, 4), (2, 3, 5)] {
-        queue.add(Entry { source: Source::Peer, ..entry(account, nonce, fee) }, 0, NOW).unwrap();
+        queue.add(entry(account, nonce, fee), 0, Source::Peer, NOW).unwrap();
     }
     let census = queue.census(std::iter::empty(), 2 * NOW);
     assert_eq!((census.ready, census.gapped, census.oldest), (4, 1, NOW));
@@ -171,9 +177,9 @@ fn the_member_with_the_next_nonce_sends_the_run_until_others_take_over() {
 
 #[test]
 fn only_the_arbiter_decides_a_tie() {
-    for (source, least) in [(Source::Own, 111), (Source::Peer, 111), (Source::Arbiter, 91)] {
+    for (source, least) in [(Source::Client, 111), (Source::Peer, 111), (Source::Arbiter, 91)] {
         for fee in [90, 91, 109, 111] {
-            let added = waiting([(1, 1, 100)]).add(Entry { source, ..entry(1, 1, fee) }, 0, NOW);
+            let added = waiting([(1, 1, 100)]).add(entry(1, 1, fee), 0, source, NOW);
             assert_eq!(added.is_ok(), fee >= least, "{source:?} {fee}");
         }
     }
@@ -182,20 +188,19 @@ fn only_the_arbiter_decides_a_tie() {
 #[test]
 fn other_members_evict_nothing_and_leave_room_for_clients() {
     let mut queue = waiting((1..=5).map(|account| (account, 0, 1)));
-    let dear = Entry { source: Source::Arbiter, ..entry(6, 0, 100) };
-    assert_eq!(queue.add(dear, 0, NOW), Err(MempoolError::Full));
-    assert_eq!(queue.add(entry(6, 0, 1), 0, NOW), Ok(vec![]));
+    assert_eq!(queue.add(entry(6, 0, 100), 0, Source::Arbiter, NOW), Err(MempoolError::Full));
+    assert_eq!(queue.offer(entry(6, 0, 1)), Ok(vec![]));
 }
 
 proptest! {
-    /// After any sequence of steps, the indexes and totals match the queue and the bounds hold.
+    /// After any sequence of steps, the rankings match the queue and the bounds hold.
     #[test]
     fn all_agrees_with_what_waits(steps in vec((0..6_u8, 1..5_u8, 0..6_u64, 0..50_u64), 0..60)) {
         let mut queue = Queue::new(BOUNDS);
         let mut going = Vec::new();
         for (what, account, nonce, fee) in steps {
             match what {
-                0..3 => drop(queue.add(entry(account, nonce, fee), 0, NOW)),
+                0..3 => drop(queue.offer(entry(account, nonce, fee))),
                 3 => going.extend(queue.take(usize::MAX)),
                 4 if !going.is_empty() => {
                     let entry = going.swap_remove(usize::from(account) % going.len());
@@ -206,15 +211,16 @@ proptest! {
                 }
                 _ => drop(queue.update_nonce(&entry(account, 0, 0).sender, nonce)),
             }
-            let lines = || queue.accounts.values();
-            let entries: Vec<&Entry> = lines().flat_map(|line| line.waiting.values()).collect();
-            prop_assert_eq!(queue.len, entries.len());
-            prop_assert_eq!(queue.bytes, entries.iter().map(|entry| entry.len).sum::<usize>());
-            prop_assert_eq!(&queue.heads, &lines().filter_map(AccountQueue::head).collect());
-            prop_assert_eq!(&queue.tails, &lines().filter_map(AccountQueue::tail).collect());
-            prop_assert_eq!(lines().map(|line| line.in_flight).sum::<usize>(), going.len());
+            let senders = Vec::from_iter(queue.waiting.accounts().keys().copied());
+            let mut anew = Queue { heads: Ranking::default(), tails: Ranking::default(), ..queue };
+            senders.into_iter().for_each(|sender| anew.rank(sender));
+            prop_assert_eq!(&queue.heads.sorted, &anew.heads.sorted);
+            prop_assert_eq!(&queue.tails.sorted, &anew.tails.sorted);
+            queue = anew;
+            let in_flight = queue.in_flight.values().map(|in_flight| in_flight.count);
+            prop_assert_eq!(in_flight.sum::<usize>(), going.len());
             // Requeued transactions bypass the capacity check.
-            prop_assert!(queue.len <= BOUNDS.count + 6);
+            prop_assert!(queue.waiting.entries().count() <= BOUNDS.count + 6);
         }
     }
 }
