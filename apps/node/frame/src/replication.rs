@@ -3,11 +3,13 @@
 //!
 //! The status, the readiness check, `aether doctor` and the commands that wait all use the same
 //! report. A feature queries the members of its cluster, and builds the report from their responses
-//! with [`Subject`].
+//! with [`Subject`]. Each engine has words for its own conditions, and takes its [`advice`] from
+//! one table.
 
+pub mod advice;
 pub mod readers;
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 use aether_consensus::{
     SubmitError,
@@ -26,14 +28,14 @@ use aether_node_api::{
 };
 use futures::future::BoxFuture;
 
+use self::advice::Advice;
 use crate::terminal::output;
 
 /// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
 pub const MAX_SILENCE: Duration = Duration::from_secs(15);
 
-/// The advice for a member that has failed.
-pub const RESTART: &str = "mend the cause that the node's log names, and restart the node; if its \
-    data is damaged, run `aether repair` while it is stopped";
+/// How an advice names the node that gives it.
+pub const THIS_NODE: &str = "this node";
 
 /// A resource on this node that consensus replicates.
 pub trait Replicated: Send + Sync {
@@ -91,18 +93,10 @@ impl Verdict {
         Self { condition, summary: summary.into(), advice: None, concerns: Vec::new() }
     }
 
-    pub fn advise(self, advice: impl Into<String>) -> Self {
-        Self { advice: Some(advice.into()), ..self }
-    }
-
-    /// Returns the verdict of a node that can't reach a leader which others still follow.
-    pub fn cut_off(leader: &PublicKey) -> Self {
-        let leader = peer_id(leader);
-        let summary = format!("this node can't reach the leader {leader}, but other members can");
-        Self::new(ReplicaCondition::CutOff, summary).advise(format!(
-            "check the network between this node and {leader}, in both directions; meanwhile, use \
-             another member"
-        ))
+    /// Adds an advice, after any that the verdict has.
+    pub fn advise(self, advice: String) -> Self {
+        let first = self.advice.map(|first| first + "; ").unwrap_or_default();
+        Self { advice: Some(first + &advice), ..self }
     }
 }
 
@@ -111,9 +105,13 @@ impl<'a> Subject<'a> {
         Self { kind, name, me: node.secret_key().public() }
     }
 
-    /// Formats a CLI command for this resource, in backticks.
+    /// Formats a CLI command for this resource, in backticks. The verb `forget` stands for the
+    /// command that deletes this node's replica without notifying the other members.
     pub fn command(&self, verb: &str, arguments: &str) -> String {
         let Self { kind, name, .. } = *self;
+        if verb == "forget" && kind.membership == Membership::Voters {
+            return self.command("leave", "--force");
+        }
         let selector = match kind.selector {
             // `join` needs no name argument, because the ticket contains the name.
             _ if verb == "join" => String::new(),
@@ -125,12 +123,56 @@ impl<'a> Subject<'a> {
         format!("`{}`", format!("{} {verb}{selector} {arguments}", kind.command).trim_end())
     }
 
-    /// Returns the command that deletes this node's replica without notifying the other members.
-    pub fn forget_command(&self) -> String {
-        match self.kind.membership {
-            Membership::Shards => self.command("forget", ""),
-            Membership::Voters => self.command("leave", "--force"),
+    /// Returns an advice about this node.
+    pub fn advice(&self, advice: Advice) -> String {
+        self.advice_on(advice, THIS_NODE)
+    }
+
+    /// Returns an advice about a member.
+    pub fn advice_on(&self, advice: Advice, node: impl Display) -> String {
+        let text = advice.0.replace("{node}", &node.to_string());
+        let mut parts = text.split("`$ ");
+        let mut filled = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (command, rest) = part.split_once('`').unwrap_or((part, ""));
+            let (verb, arguments) = command.split_once(' ').unwrap_or((command, ""));
+            filled += &(self.command(verb, arguments) + rest);
         }
+        filled
+    }
+
+    /// Returns a concern about a member. Even this node is named by its peer id, so that the
+    /// overview can merge the members' findings.
+    pub fn concern(
+        &self,
+        kind: ConcernKind,
+        member: &PublicKey,
+        says: &str,
+        advice: Advice,
+    ) -> ReplicaConcern {
+        let peer = peer_id(member);
+        concern(kind, Some(member), format!("{peer} {says}"), self.advice_on(advice, peer))
+    }
+
+    pub fn wrong_clock(&self, member: &PublicKey, by: Duration, is_ahead: bool) -> ReplicaConcern {
+        let side = if is_ahead { "ahead of" } else { "behind" };
+        let says = format!("has a clock that is {} {side} the other members'", span(by));
+        self.concern(ConcernKind::Clock, member, &says, advice::CLOCK)
+    }
+
+    pub fn time_jump(&self, member: &PublicKey, by: Duration, advice: Advice) -> ReplicaConcern {
+        let says =
+            format!("has a clock that jumped {} ahead of the {}'s time", span(by), self.kind);
+        self.concern(ConcernKind::TimeJump, member, &says, advice)
+    }
+
+    pub fn time_ahead(&self, by: Duration, advice: Advice) -> ReplicaConcern {
+        let says = format!("the {}'s time is {} ahead of the clocks", self.kind, span(by));
+        concern(ConcernKind::BlockTime, None, says, self.advice(advice))
+    }
+
+    pub fn duplicate_key(&self, member: &PublicKey) -> ReplicaConcern {
+        self.concern(ConcernKind::DuplicateKey, member, "runs twice", advice::DUPLICATE_KEY)
     }
 
     /// Returns a report without members, in which only a halted node may stop.
@@ -171,67 +213,34 @@ impl<'a> Subject<'a> {
 
     pub fn stopped_verdict(&self, why: &str, successor: Option<PeerId>) -> Verdict {
         let summary = format!("stopped on this node: {why}");
-        let Some(successor) = successor else {
-            return Verdict::new(ReplicaCondition::Failed, summary).advise(RESTART);
-        };
-        let verdict = Verdict::new(ReplicaCondition::Superseded, summary);
-        verdict.advise(format!(
-            "get the new ticket by running {} on {successor}, then run {} on this node; joining \
-             deletes this node's old data, which you can save first with {}",
-            self.command("ticket", ""),
-            self.command("join", "TICKET"),
-            self.command("backup", "FILE"),
-        ))
+        match successor {
+            None => {
+                Verdict::new(ReplicaCondition::Failed, summary).advise(self.advice(advice::FAILED))
+            }
+            Some(successor) => Verdict::new(ReplicaCondition::Superseded, summary)
+                .advise(self.advice_on(advice::SUPERSEDED, successor)),
+        }
     }
 
-    /// Returns the health state of a joining node to which no member has responded yet.
+    /// Returns the verdict of a joining node to which no member has responded yet.
     pub fn unanswered(&self) -> Verdict {
-        Verdict::new(ReplicaCondition::Joining, "joining: no member has responded yet").advise(
-            format!(
-                "check that a member is running and listed by `aether peers`, and run `aether \
-                 doctor` there, since members without a majority admit no node; to cancel, run {}",
-                { self.forget_command() }
-            ),
-        )
-    }
-
-    /// Returns the recommended action after the loss of a majority.
-    pub fn lost_majority(&self) -> String {
-        format!(
-            "start the nodes that are down; if their data is permanently lost, back up this node's \
-             replica with {}, then run {}",
-            self.command("backup", "FILE"),
-            self.command("recover", ""),
-        )
+        Verdict::new(ReplicaCondition::Joining, "joining: no member has responded yet")
+            .advise(self.advice(advice::UNANSWERED))
     }
 
     /// Returns the recommended action for a member that is not up to date.
     pub fn remedy(&self, peer: PeerId, state: ReplicaState) -> String {
-        let replace = match self.kind.membership {
-            Membership::Shards => self.command("drain", &peer.to_string()),
-            Membership::Voters => format!(
-                "{} on a new node",
-                self.command("join", &format!("TICKET --replace {peer}"))
-            ),
+        let advice = match state {
+            ReplicaState::Down if self.kind.membership == Membership::Shards => advice::NODE_DOWN,
+            ReplicaState::Down => advice::VOTER_DOWN,
+            ReplicaState::NoCopy => advice::NO_COPY,
+            ReplicaState::Stopped => advice::STOPPED_ELSEWHERE,
+            ReplicaState::DiskFull => advice::DISK_FULL,
+            ReplicaState::NoLeader => advice::NO_LEADER,
+            ReplicaState::Behind | ReplicaState::Current => advice::BEHIND,
+            _ => advice::NO_REPORT,
         };
-        match state {
-            ReplicaState::Down => format!("start {peer}; if it is permanently lost, run {replace}"),
-            ReplicaState::NoCopy => {
-                format!(
-                    "{peer} has lost its data: run {} on that node",
-                    self.command("join", "TICKET")
-                )
-            }
-            ReplicaState::Stopped => {
-                format!("run {} on {peer} to see why it stopped", self.command("status", ""))
-            }
-            ReplicaState::DiskFull => format!("free up disk space on {peer}"),
-            ReplicaState::NoLeader => format!("check the connection from {peer} to the leader"),
-            ReplicaState::Behind | ReplicaState::Current => {
-                format!("wait for {peer} to catch up before you stop another node")
-            }
-            _ => "upgrade all members: older releases don't report health".to_owned(),
-        }
+        self.advice_on(advice, peer)
     }
 
     pub fn replica(&self, member: &raft::Member) -> Replica {
@@ -297,6 +306,11 @@ pub const fn replica_state(state: MemberState) -> ReplicaState {
 pub fn can_spare_self(members: &[Replica]) -> bool {
     // No members are listed if they couldn't be asked.
     members.iter().find(|member| member.is_self).map_or(!members.is_empty(), |own| own.may_stop)
+}
+
+/// Writes a length of time for people.
+pub fn span(time: Duration) -> String {
+    output::duration(time.as_secs_f64())
 }
 
 /// Describes how many more member failures can be tolerated.

@@ -1,5 +1,6 @@
 //! End-to-end tests of the `aether` program: its behaviour and its error messages.
 
+mod advice;
 mod api;
 mod archives;
 mod attachments;
@@ -29,6 +30,8 @@ mod listeners;
 mod memory;
 mod metrics;
 mod newcomers;
+#[cfg(unix)]
+mod old_copies;
 mod outages;
 mod overview;
 mod parts;

@@ -9,7 +9,7 @@ use aether_node_api::replication::{
     ReplicaConcern, ReplicaCondition, ReplicaHealth, ReplicationKind,
     kind::{Cluster, Kind, Membership, Selector},
 };
-use aether_node_frame::replication::{RESTART, Replicated, Subject, Verdict};
+use aether_node_frame::replication::{Replicated, Subject, Verdict, advice};
 use futures::future::{BoxFuture, FutureExt as _};
 
 use super::GroupEntry;
@@ -48,8 +48,8 @@ impl Replicated for GroupEntry {
                 Some(health) if health.is_available() && self.is_importing() => {
                     let verdict =
                         Verdict::new(ReplicaCondition::Founding, "importing its genesis file");
-                    let advice = "keep the founder's node running until block 0 exists".to_owned();
-                    ReplicaHealth { may_stop: true, ..subject.report(verdict.advise(advice)) }
+                    let verdict = verdict.advise(subject.advice(advice::IMPORTING));
+                    ReplicaHealth { may_stop: true, ..subject.report(verdict) }
                 }
                 Some(health) => describe(subject, &health, self.split(subject)),
                 None => ReplicaHealth { may_stop: true, ..subject.report(self.closed(subject)) },
@@ -99,8 +99,7 @@ impl GroupEntry {
             return Verdict { advice: self.next_step(), ..verdict };
         }
         let verdict = subject.stopped_verdict(self.failure().unwrap_or("see the node's log"), None);
-        let resync = subject.command("resync", "");
-        verdict.advise(format!("{RESTART}; to fetch another member's copy instead, run {resync}"))
+        verdict.advise(subject.advice(advice::RESYNC))
     }
 }
 

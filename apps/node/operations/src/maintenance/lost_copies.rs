@@ -15,7 +15,7 @@ use aether_node_chains::groups::GROUP;
 use aether_node_frame::{
     feature::{Feature, Features, Report, Startup},
     findings::{self, MAX_FINDINGS},
-    replication::{Replicated, Subject},
+    replication::{Replicated, Subject, advice},
     server::{Routes, Tag},
     settings::node::Preset,
 };
@@ -91,16 +91,10 @@ impl LostCopiesFeature {
         let name = &resource.name;
         let subject = Subject { kind, name, me: self.peers.node.secret_key().public() };
         let says = format!("{name}: {peer} counts this node as a member, but it has no copy");
-        let advice = format!(
-            "if this node has lost its data, run {} on that member, and {} here; otherwise \
-             remove this node there",
-            subject.command("ticket", ""),
-            subject.command("join", "TICKET"),
-        );
         Some(Finding {
             critical: !self.is_public,
             key: Some(format!("{name}: no copy")),
-            ..findings::problem(&kind.to_string(), &says, Some(&advice))
+            ..findings::problem(&kind.to_string(), &says, Some(&subject.advice(advice::WIPED)))
         })
     }
 }

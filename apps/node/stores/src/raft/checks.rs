@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 
 /// Returns the error for a request to leave a group that has stopped on this node.
 pub(super) fn stopped_leaver(subject: Subject<'_>, why: &str) -> Problem {
-    Problem::busy(format!("{why}; {} deletes this node's copy", subject.forget_command()))
+    Problem::busy(format!("{why}; {} deletes this node's copy", subject.command("forget", "")))
 }
 
 /// How a node leaves without `force`.
@@ -26,7 +26,7 @@ pub(super) fn check_leave(subject: Subject<'_>, health: &Health) -> Result<Leave
     let Subject { kind, me, .. } = subject;
     let is_self = |member: &&raft::Member| member.id.node == me;
     let mut own = health.members.iter().filter(is_self);
-    let force = subject.forget_command();
+    let force = subject.command("forget", "");
     if own.clone().next().is_none() && !health.copies.contains_key(&me) {
         Ok(Leave::Forget)
     } else if own.clone().count() == health.members.len() {

@@ -2,8 +2,10 @@
 
 use aether_consensus::raft::{Condition, Health};
 use aether_mesh::identity::peer_id;
-use aether_node_api::replication::{Replica, ReplicaCondition, ReplicaHealth, ReplicaState};
-use aether_node_frame::replication::{Stopped, Subject, Verdict, replica_state, spare_text};
+use aether_node_api::replication::{Replica, ReplicaCondition, ReplicaHealth};
+use aether_node_frame::replication::{
+    Stopped, Subject, Verdict, advice, replica_state, spare_text,
+};
 
 use super::{LocalStatus, SingleGroup, concerns};
 
@@ -41,11 +43,7 @@ pub(crate) async fn describe<A: SingleGroup>(subject: Subject<'_>, handle: &A) -
 fn restored(subject: Subject<'_>) -> Verdict {
     let summary = "no leader: restored members such as this node have no vote, and show as having \
                    no copy";
-    Verdict::new(ReplicaCondition::LostVotes, summary).advise(format!(
-        "start the voters that were not restored, and any nodes that joined after the backup; if \
-         they are no majority, run {}",
-        subject.command("recover", "")
-    ))
+    Verdict::new(ReplicaCondition::LostVotes, summary).advise(subject.advice(advice::RESTORED))
 }
 
 /// Puts a group's condition into words, with advice.
@@ -59,7 +57,13 @@ pub fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> V
         _ => format!("works, {up} of {all} voters up; {}", spare_text(health.spare())),
     };
     match condition {
-        Condition::CutOff(leader) => Verdict::cut_off(&leader),
+        Condition::CutOff(leader) => {
+            let leader = peer_id(&leader);
+            let summary =
+                format!("this node can't reach the leader {leader}, but other members can");
+            Verdict::new(ReplicaCondition::CutOff, summary)
+                .advise(subject.advice_on(advice::CUT_OFF, leader))
+        }
         Condition::Unanswered => subject.unanswered(),
         Condition::NoMajority => {
             let needed = health.majority();
@@ -67,30 +71,24 @@ pub fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> V
                 ReplicaCondition::NoQuorum,
                 format!("no leader: {up} of {all} voters are up, but {needed} are needed"),
             )
-            .advise(subject.lost_majority())
+            .advise(subject.advice(advice::LOST_MAJORITY))
         }
         Condition::AwaitsMembers(voter) => {
             let summary = format!(
                 "no leader: {} runs on a copy of its data folder, and waits to hear every member",
                 peer_id(&voter)
             );
-            Verdict::new(ReplicaCondition::NoQuorum, summary).advise(format!(
-                "start all members, which may have later writes; if one is lost for good, run {}",
-                subject.command("recover", "")
-            ))
+            Verdict::new(ReplicaCondition::NoQuorum, summary)
+                .advise(subject.advice(advice::AWAITS_MEMBERS))
         }
         Condition::DiskFull(voter) => {
             Verdict::new(ReplicaCondition::DiskFull, "writes fail, because a voter's disk is full")
-                .advise(subject.remedy(peer_id(&voter), ReplicaState::DiskFull))
+                .advise(subject.advice_on(advice::DISK_FULL, peer_id(&voter)))
         }
         Condition::Electing => {
-            let advice = "an election takes a few seconds; if this persists, check the voters' \
-                          connections and disks";
-            Verdict::new(
-                ReplicaCondition::Electing,
-                "a majority of the voters is up, but has not agreed on a leader",
-            )
-            .advise(advice)
+            let summary = "a majority of the voters is up, but has not agreed on a leader";
+            Verdict::new(ReplicaCondition::Electing, summary)
+                .advise(subject.advice(advice::ELECTING))
         }
         Condition::Joining => {
             Verdict::new(ReplicaCondition::Joining, format!("this node is catching up; {works}"))
@@ -99,10 +97,8 @@ pub fn explain(subject: Subject<'_>, health: &Health, condition: Condition) -> V
             let remedy = subject.remedy(peer_id(&voter.id.node), replica_state(voter.state));
             Verdict::new(ReplicaCondition::ShortOfMembers, works).advise(remedy)
         }
-        Condition::TooFewVoters => {
-            let advice = format!("run {} on more nodes", subject.command("join", "TICKET"));
-            Verdict::new(ReplicaCondition::ShortOfMembers, works).advise(advice)
-        }
+        Condition::TooFewVoters => Verdict::new(ReplicaCondition::ShortOfMembers, works)
+            .advise(subject.advice(advice::TOO_FEW_MEMBERS)),
         Condition::Healthy => Verdict::new(ReplicaCondition::Working, works),
         other => Verdict::new(ReplicaCondition::Unknown, format!("{other:?}")),
     }
@@ -117,14 +113,10 @@ fn with_usage(subject: Subject<'_>, verdict: Verdict, own: &LocalStatus) -> Verd
         _ if size > quota / 16 * 15 => "nearly full",
         _ => return verdict,
     };
-    let remedy = format!("delete some data, or run {}", subject.command("quota", "SIZE"));
-    Verdict {
-        condition: match verdict.condition {
-            ReplicaCondition::Working => ReplicaCondition::NearQuota,
-            condition => condition,
-        },
-        summary: format!("{}; {warning}", verdict.summary),
-        advice: Some(verdict.advice.map_or(remedy.clone(), |first| format!("{first}; {remedy}"))),
-        concerns: verdict.concerns,
-    }
+    let condition = match verdict.condition {
+        ReplicaCondition::Working => ReplicaCondition::NearQuota,
+        condition => condition,
+    };
+    let summary = format!("{}; {warning}", verdict.summary);
+    Verdict { condition, summary, ..verdict }.advise(subject.advice(advice::NEAR_QUOTA))
 }

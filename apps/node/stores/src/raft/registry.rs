@@ -387,7 +387,7 @@ fn in_another(subject: Subject<'_>) -> Problem {
         subject.kind,
         subject.name,
         subject.command("backup", "FILE"),
-        subject.forget_command()
+        subject.command("forget", "")
     ))
 }
 

@@ -3,16 +3,35 @@
 use aether_consensus::{Condition, Halt, Health};
 use aether_mesh::identity::peer_id;
 use aether_node_api::replication::ReplicaCondition;
-use aether_node_frame::{
-    replication::{RESTART, Subject, Verdict, spare_text},
-    terminal::output,
-};
+use aether_node_frame::replication::{Subject, THIS_NODE, Verdict, advice, span, spare_text};
 
 /// The most absent validators that an advice names.
 const MAX_NAMED: usize = 5;
 
 pub(super) fn verdict(subject: Subject<'_>, health: &Health) -> Verdict {
-    Verdict { advice: advice(subject, health), ..Verdict::new(condition(health), summary(health)) }
+    let verdict = Verdict::new(condition(health), summary(health));
+    let start = start_absent(subject, health);
+    let start_or = |other| start.clone().unwrap_or_else(|| subject.advice(other));
+    let steps = match health.condition {
+        Condition::NotVotingYet | Condition::Following | Condition::FollowingFew => Vec::new(),
+        Condition::Voting => Vec::from_iter(start),
+        Condition::CatchingUp(_) => vec![subject.advice(advice::CATCHING_UP)],
+        Condition::Behind(_) => vec![subject.advice(advice::NO_BLOCKS)],
+        Condition::WaitingForDisk => vec![subject.advice(advice::DISK_FULL)],
+        Condition::Halted(halt) => vec![way_back(subject, halt, THIS_NODE)],
+        Condition::Disputed => vec![subject.advice(advice::DISPUTED)],
+        Condition::Unadmitted if health.validators == 1 => {
+            vec![subject.advice(advice::UNADMITTED_ALONE)]
+        }
+        Condition::Unadmitted => {
+            vec![start_or(advice::UNADMITTED), subject.advice(advice::LOST_DATA)]
+        }
+        Condition::LostVotes => {
+            vec![start_or(advice::LOST_VOTES), subject.advice(advice::LOST_DATA)]
+        }
+        _ => vec![start_or(advice::SILENT), subject.advice(advice::LOST_QUORUM)],
+    };
+    steps.into_iter().fold(verdict, Verdict::advise)
 }
 
 #[warn(clippy::wildcard_enum_match_arm, reason = "finds the conditions that the library gains")]
@@ -51,29 +70,14 @@ pub(super) const fn cause(halt: Halt) -> (ReplicaCondition, &'static str) {
 
 /// Returns the steps that end a halt of `node`, which is a peer id or "this node".
 pub(super) fn way_back(subject: Subject<'_>, halt: Halt, node: &str) -> String {
-    let resync = format!("{} on {node}", subject.command("resync", ""));
+    let advice = |advice| subject.advice_on(advice, node);
     match halt {
-        Halt::Fork => format!(
-            "compare the copies with {}; to take the others' history, run {resync}; if its own is \
-             the right one, run {} on {node} instead; if all have halted, run that on the \
-             copy to keep",
-            subject.command("recover", "--dry-run"),
-            subject.command("recover", "--force"),
-        ),
-        Halt::Diverged => format!(
-            "restart {node} with the release that the others run, which executes the blocks \
-             again; if it still differs, run {resync}"
-        ),
-        Halt::UnknownRules => upgrade(node),
-        Halt::DuplicateKey => {
-            format!("stop one of the two nodes that have the key of {node}, and restart the other")
-        }
-        _ => format!("on {node}, {RESTART}; if it halts again, run {resync}"),
+        Halt::Fork => advice(advice::FORKED),
+        Halt::Diverged => advice(advice::DIVERGED),
+        Halt::UnknownRules => advice(advice::OLDER_RELEASE),
+        Halt::DuplicateKey => advice(advice::DUPLICATE_KEY),
+        _ => format!("{}; {}", advice(advice::FAILED), advice(advice::RESYNC)),
     }
-}
-
-pub(super) fn upgrade(node: &str) -> String {
-    format!("install a newer release on {node} (see `aether upgrade --help`), and restart it")
 }
 
 fn summary(health: &Health) -> String {
@@ -95,12 +99,10 @@ fn summary(health: &Health) -> String {
             format!("no quorum without this validator, which lost its votes: {links}")
         }
         Condition::Stalled(waited) => {
-            let waited = output::duration(waited.as_secs_f64());
-            format!("no quorum has voted for {waited}, though {links}")
+            format!("no quorum has voted for {}, though {links}", span(waited))
         }
         Condition::Behind(waited) => {
-            let waited = output::duration(waited.as_secs_f64());
-            format!("behind the others, and has got no block for {waited}")
+            format!("behind the others, and has got no block for {}", span(waited))
         }
         Condition::CatchingUp(0) => "may be behind the others, and is asking them".to_owned(),
         Condition::CatchingUp(blocks) => format!("{blocks} blocks behind, and catching up"),
@@ -117,55 +119,11 @@ fn summary(health: &Health) -> String {
     }
 }
 
-fn advice(subject: Subject<'_>, health: &Health) -> Option<String> {
-    let recover = subject.command("recover", "");
-    let start = start_absent(health);
-    Some(match health.condition {
-        Condition::NotVotingYet | Condition::Following | Condition::FollowingFew => return None,
-        Condition::Voting => return start,
-        Condition::CatchingUp(_) => "wait, and use another member meanwhile".to_owned(),
-        Condition::Behind(_) => format!(
-            "it may be fetching a snapshot; if this lasts, start the members that have the \
-             blocks, and compare the copies with {}; if none has them, restore a backup or run \
-             {recover}",
-            subject.command("recover", "--dry-run")
-        ),
-        Condition::WaitingForDisk => "free up disk space on this node, or check its disk".into(),
-        Condition::Halted(halt) => way_back(subject, halt, "this node"),
-        Condition::Disputed => format!(
-            "restart all validators with one corrected release, which executes the blocks again; \
-             if they still differ, run {} where the state is right",
-            subject.command("recover", "--force")
-        ),
-        Condition::Unadmitted if health.validators == 1 => format!(
-            "start the other members, which may have later blocks; if any may be lost, run \
-             {recover}, so that new tickets reject their proofs; once this node has all, run {}",
-            subject.command("admit", "")
-        ),
-        Condition::Unadmitted if start.is_none() => format!(
-            "wait a moment, and start the followers too; if all validators were moved and a \
-             follower is gone for good, run {}; if too few validators have kept their data, run \
-             {recover}",
-            subject.command("admit", "")
-        ),
-        Condition::Unadmitted | Condition::LostVotes => format!(
-            "{}; if too few validators have kept their data, run {recover}",
-            start.as_deref().unwrap_or("wait a moment, or put this node's latest data folder back")
-        ),
-        _ => format!(
-            "{}; if they or their votes are lost for good, run {recover}",
-            start.as_deref().unwrap_or("run `aether doctor` on the other validators")
-        ),
-    })
-}
-
-fn start_absent(health: &Health) -> Option<String> {
+fn start_absent(subject: Subject<'_>, health: &Health) -> Option<String> {
     let named = health.absent.iter().take(MAX_NAMED);
     let mut names: Vec<_> = named.map(|key| peer_id(key).to_string()).collect();
     if health.absent.len() > MAX_NAMED {
         names.push(format!("{} more", health.absent.len() - MAX_NAMED));
     }
-    (!names.is_empty()).then(|| {
-        format!("start these validators, or check the connection to them: {}", names.join(" and "))
-    })
+    (!names.is_empty()).then(|| subject.advice_on(advice::ABSENT, names.join(" and ")))
 }

@@ -1,12 +1,12 @@
 //! The health of a sharded map: the Raft group of its shard table, and that of each shard.
 
-use aether_consensus::raft::{self, MemberState};
+use aether_consensus::raft::{self, Condition, MemberState};
 use aether_kv::sharded::Health;
 use aether_mesh::{PeerId, identity::peer_id};
 use aether_node_api::replication::{Replica, ReplicaCondition, ReplicaHealth, ReplicaState};
-use aether_node_frame::replication::{Stopped, Subject, Verdict, replica_state};
+use aether_node_frame::replication::{Stopped, Subject, Verdict, advice, replica_state};
 
-use crate::raft::concerns;
+use crate::raft::{concerns, health::explain};
 
 /// Describes a map from its nodes' health reports. If the map has stopped on this node, `stopped`
 /// gives the reason.
@@ -58,11 +58,29 @@ fn node(subject: Subject<'_>, health: &Health, peer: &PeerId) -> Replica {
     }
 }
 
-fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
-    if let Some(leader) = health.groups().find_map(|group| group.unreachable_leader) {
-        return Verdict::cut_off(&leader);
+/// Returns why a group doesn't work, if one node is the cause.
+fn obstacle(group: &raft::Health) -> Option<Condition> {
+    let voter =
+        |state| group.voters().find(|voter| voter.state == state).map(|voter| voter.id.node);
+    match group.unreachable_leader {
+        Some(leader) => Some(Condition::CutOff(leader)),
+        None if !group.has_majority() => {
+            voter(MemberState::AwaitsMembers).map(Condition::AwaitsMembers)
+        }
+        None if !group.is_available() => voter(MemberState::DiskFull).map(Condition::DiskFull),
+        None => None,
     }
-    let no_quorum = |summary| Verdict::new(ReplicaCondition::NoQuorum, summary);
+}
+
+fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
+    let blocked = health.groups().find_map(|group| Some((group, obstacle(group)?)));
+    if let Some((group, condition)) = blocked {
+        return explain(subject, group, condition);
+    }
+    let no_quorum = |summary| {
+        Verdict::new(ReplicaCondition::NoQuorum, summary)
+            .advise(subject.advice(advice::LOST_MAJORITY))
+    };
     let shards = || health.table.shards.iter().zip(&health.shards);
     let all = health.shards.len();
     let lost = shards().filter(|(shard, group)| {
@@ -72,21 +90,16 @@ fn outage(subject: Subject<'_>, health: &Health) -> Verdict {
     let mut recovering = health.table.shards.iter().filter_map(|shard| shard.recovering);
     if !health.directory.has_majority() {
         no_quorum(format!("no majority for the shard table, nor for {lost} of {all} shards"))
-            .advise(subject.lost_majority())
     } else if lost > 0 {
-        no_quorum(format!("no majority for {lost} of {all} shards")).advise(subject.lost_majority())
+        no_quorum(format!("no majority for {lost} of {all} shards"))
     } else if let Some(node) = recovering.next() {
-        let join = subject.command("join", "TICKET");
         let summary = format!("{} of {all} shards are being recovered", 1 + recovering.count());
         Verdict::new(ReplicaCondition::Recovering, summary)
-            .advise(format!("if this persists, run {join} on {node}, which has a replica"))
+            .advise(subject.advice_on(advice::SHARDS_RECOVERING, node))
     } else {
         let leaderless = health.groups().filter(|group| !group.is_available()).count();
         let summary = format!("no leader in {leaderless} of the map's {} Raft groups", all + 1);
-        Verdict::new(ReplicaCondition::Electing, summary).advise(
-            "an election takes a few seconds; if this persists, check the nodes' connections \
-                 and disks",
-        )
+        Verdict::new(ReplicaCondition::Electing, summary).advise(subject.advice(advice::ELECTING))
     }
 }
 
@@ -116,13 +129,13 @@ fn judge(subject: Subject<'_>, health: &Health, nodes: &[Replica]) -> Verdict {
         Verdict::new(ReplicaCondition::Joining, summary)
     } else if short > 0 {
         degraded(format!("{short} of {} shards are missing a replica; {work}", health.shards.len()))
-            .advise("wait until shards have stopped moving before you stop a node")
+            .advise(subject.advice(advice::SHARDS_MOVING))
     } else if !health.is_settled() {
         Verdict::new(ReplicaCondition::Working, work)
     } else if table.nodes.len() < table.replicas.into() {
         let copies = format!("{} of {} replicas", table.nodes.len(), table.replicas);
         degraded(format!("settled, with {copies}: add more nodes"))
-            .advise(format!("run {} on more nodes", subject.command("join", "TICKET")))
+            .advise(subject.advice(advice::TOO_FEW_MEMBERS))
     } else {
         Verdict::new(ReplicaCondition::Working, "settled")
     }
