@@ -338,7 +338,7 @@ impl Instance {
 }
 
 #[doc(hidden)]
-pub use Violation as Broken;
+pub use crate::earlier::conformance::*;
 
 #[cfg(test)]
 mod tests;

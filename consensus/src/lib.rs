@@ -49,9 +49,9 @@
 //!
 //! In reading order:
 //!
+//! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
 //! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application. [`ReadRows`]
 //!   abstracts over `State` and `View`.
-//! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
 //! - [`Group::health`], [`Health`], [`Condition`]: whether the group works, and why not.
 //! - [`Group::barrier`], [`Freshness`]: current reads at any member, without a block.
 //! - [`Group::reader`], [`Reader`]: long reads, off the thread that votes.
@@ -102,6 +102,7 @@
 mod barriers;
 mod clocks;
 mod comparison;
+mod earlier;
 mod elections;
 mod execution;
 mod founding;

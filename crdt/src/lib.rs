@@ -92,6 +92,7 @@
 mod attachments;
 pub mod document;
 mod documents;
+mod earlier;
 mod log;
 #[cfg(feature = "net")]
 mod maps;

@@ -83,11 +83,5 @@ pub(crate) use self::{
 };
 
 #[cfg(feature = "net")]
-#[deprecated = "renamed to `GetBuilder`"]
 #[doc(hidden)]
-pub type Getting = GetBuilder;
-
-// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
-#[cfg(feature = "net")]
-#[doc(hidden)]
-pub use self::PinScope as Reach;
+pub use crate::earlier::blobs::*;

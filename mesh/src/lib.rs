@@ -82,6 +82,7 @@
 pub mod access;
 pub mod blobs;
 mod common;
+mod earlier;
 mod link;
 mod membership;
 pub mod proto;
@@ -151,11 +152,5 @@ pub use aether_core::BlobId;
 pub use libp2p::{Multiaddr, PeerId};
 
 #[cfg(feature = "net")]
-#[deprecated = "renamed to `CallBuilder`"]
 #[doc(hidden)]
-pub type Calling<R> = CallBuilder<R>;
-
-#[cfg(feature = "net")]
-#[deprecated = "renamed to `ServiceHandle`"]
-#[doc(hidden)]
-pub type Serving = ServiceHandle;
+pub use crate::earlier::root::*;

@@ -66,16 +66,5 @@ pub use self::{
 };
 
 #[cfg(feature = "net")]
-#[deprecated = "renamed to `InstanceReply`"]
 #[doc(hidden)]
-pub type EveryAnswer<R> = InstanceReply<R>;
-
-#[cfg(feature = "net")]
-#[deprecated = "renamed to `CallBuilder`"]
-#[doc(hidden)]
-pub type Calling<R> = CallBuilder<R>;
-
-#[cfg(feature = "net")]
-#[deprecated = "renamed to `ServiceHandle`"]
-#[doc(hidden)]
-pub type Serving = ServiceHandle;
+pub use crate::earlier::services::*;

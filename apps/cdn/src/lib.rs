@@ -97,6 +97,7 @@ mod clock;
 mod disk;
 #[cfg(feature = "dns")]
 mod dns;
+mod earlier;
 #[cfg(feature = "mesh")]
 mod edge;
 #[cfg(feature = "mesh")]
@@ -151,16 +152,5 @@ pub use self::{
     upstreams::{UpstreamStatus, Upstreams},
 };
 
-#[cfg(feature = "mesh")]
-#[deprecated = "renamed to `WarmReport`"]
 #[doc(hidden)]
-pub type Warmed = WarmReport;
-
-#[cfg(feature = "mesh")]
-#[deprecated = "renamed to `EdgeGuard`"]
-#[doc(hidden)]
-pub type Attending = EdgeGuard;
-
-#[deprecated = "renamed to `UpstreamStatus`"]
-#[doc(hidden)]
-pub type Standing = UpstreamStatus;
+pub use crate::earlier::root::*;

@@ -14,9 +14,8 @@ pub mod status;
 pub mod storing;
 pub mod vary;
 
-// An alias of `vary`, which had this name in the first release.
 #[doc(hidden)]
-pub use self::vary as choosing;
+pub use crate::earlier::rules::*;
 
 /// Builds a header map for tests.
 #[cfg(test)]

@@ -186,12 +186,6 @@ impl<O: Origin> Server<O> {
         self
     }
 
-    #[deprecated = "renamed to `write_timeout`"]
-    #[doc(hidden)]
-    pub fn patience(self, timeout: Duration) -> Self {
-        self.write_timeout(timeout)
-    }
-
     /// Calls `log` for each request, once its response has been sent or aborted. `log` must not
     /// block.
     pub fn access_log(mut self, log: impl Fn(&Access) + Send + Sync + 'static) -> Self {

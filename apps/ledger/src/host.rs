@@ -110,12 +110,6 @@ impl<'a> Host<'a> {
         self.block
     }
 
-    #[deprecated = "renamed to `block`"]
-    #[doc(hidden)]
-    pub const fn moment(&self) -> BlockInfo {
-        self.block()
-    }
-
     pub(crate) fn row(&self, key: &[u8]) -> Option<Vec<u8>> {
         match self.changes.get(key) {
             Some(value) => value.clone(),
@@ -209,12 +203,6 @@ impl<'a> Host<'a> {
         let mut bytes = Vec::new();
         ciborium::into_writer(data, &mut bytes).expect("failed to encode the event as CBOR");
         self.events.push((tag.to_vec(), bytes));
-    }
-
-    #[deprecated = "renamed to `emit`"]
-    #[doc(hidden)]
-    pub fn tell<T: Serialize>(&mut self, tag: &[u8], data: &T) {
-        self.emit(tag, data);
     }
 
     pub(crate) fn finish(self) -> Effects {

@@ -97,6 +97,7 @@ mod amount;
 mod application;
 mod block;
 mod date;
+mod earlier;
 #[doc(hidden)]
 pub mod endpoint;
 mod error;
@@ -149,34 +150,5 @@ pub use self::{
     wallet::Wallet,
 };
 
-#[deprecated = "renamed to `GenesisConfig`"]
 #[doc(hidden)]
-pub type Beginning = GenesisConfig;
-
-#[doc(hidden)]
-pub use GenesisConfigError as BeginningError;
-
-#[deprecated = "renamed to `EventPosition`"]
-#[doc(hidden)]
-pub type Place = EventPosition;
-
-#[deprecated = "renamed to `BlockInfo`"]
-#[doc(hidden)]
-pub type Moment = BlockInfo;
-
-#[deprecated = "renamed to `KdfParams`"]
-#[doc(hidden)]
-pub type Effort = KdfParams;
-
-#[doc(hidden)]
-pub use MempoolError as Turned;
-
-#[deprecated = "renamed to `CallTooLong`"]
-#[doc(hidden)]
-pub type Long = CallTooLong;
-
-#[deprecated = "renamed to `row_key`"]
-#[doc(hidden)]
-pub fn own(key: &[u8]) -> Vec<u8> {
-    row_key(key)
-}
+pub use crate::earlier::root::*;

@@ -178,10 +178,5 @@ impl Application for Tokens {
     }
 }
 
-#[deprecated = "renamed to `TransferEvent`"]
 #[doc(hidden)]
-pub type News = TransferEvent;
-
-#[deprecated = "renamed to `NameRecord`"]
-#[doc(hidden)]
-pub type Named = NameRecord;
+pub use crate::earlier::tokens::*;

@@ -152,6 +152,5 @@ pub fn default_file() -> String {
     keys::default_file(KEYS)
 }
 
-#[deprecated = "renamed to `Override`"]
 #[doc(hidden)]
-pub type Given = Override;
+pub use crate::earlier::config::*;

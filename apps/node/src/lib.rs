@@ -42,6 +42,7 @@
 pub mod api;
 pub mod cli;
 pub mod config;
+mod earlier;
 mod program;
 
 pub use aether_listener::tls::TlsFileError;

@@ -53,6 +53,7 @@
 mod certificate;
 mod checkpoint;
 mod client;
+mod earlier;
 mod evidence;
 mod group;
 mod handover;

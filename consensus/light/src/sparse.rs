@@ -183,8 +183,4 @@ impl SparseProof {
 }
 
 #[doc(hidden)]
-pub use Subtree as Part;
-
-#[deprecated = "renamed to `SparseProof`"]
-#[doc(hidden)]
-pub type Presence = SparseProof;
+pub use crate::earlier::sparse::*;

@@ -246,9 +246,8 @@ pub fn presence<E>(
     Err(TreeError::Torn)
 }
 
-#[deprecated = "renamed to `TreeUpdate`"]
 #[doc(hidden)]
-pub type Changed = TreeUpdate;
+pub use crate::earlier::light_proto::*;
 
 #[cfg(test)]
 mod tests;

@@ -36,6 +36,5 @@ pub use crate::log::proto::change::{
     Value, op,
 };
 
-// Deprecated name from the first release.
 #[doc(hidden)]
-pub use self::VoidReason as Why;
+pub use crate::earlier::documents_proto::*;

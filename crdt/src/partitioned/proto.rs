@@ -65,14 +65,8 @@ pub use self::{
     rebalancer::{Comparison, Progress, Rebalancer, Role},
 };
 
-// Deprecated names from the first release.
 #[doc(hidden)]
-pub use self::{
-    MapRequest as Ask, MapResponse as Said, MemberStatus as Standing, rebalancer as keeper,
-};
-#[deprecated = "renamed to `Rebalancer`"]
-#[doc(hidden)]
-pub type Keeper = Rebalancer;
+pub use crate::earlier::partitioned_proto::*;
 
 #[cfg(test)]
 mod tests;

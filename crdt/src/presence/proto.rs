@@ -417,9 +417,8 @@ impl Protocol for Presence {
     }
 }
 
-#[deprecated = "renamed to `IncomingMessage`"]
 #[doc(hidden)]
-pub type Heard = IncomingMessage;
+pub use crate::earlier::presence_proto::*;
 
 #[cfg(test)]
 mod tests;

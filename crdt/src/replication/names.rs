@@ -6,10 +6,8 @@ use std::{
 };
 
 use super::{Problem, ProblemKind};
-use crate::log::proto::{
-    directory::{Record, UnlistedTemplates},
-    entry::Collection,
-};
+use crate::earlier::unlisted::UnlistedTemplates;
+use crate::log::proto::{directory::Record, entry::Collection};
 
 /// Maximum number of names that a space warns about.
 const MAX_CLASHES: usize = 16;

@@ -172,17 +172,8 @@ impl FromStr for Role {
     }
 }
 
-// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
 #[doc(hidden)]
-pub use self::ChainError as Broken;
-
-// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
-#[doc(hidden)]
-pub use self::InsertOutcome as Noted;
-
-#[deprecated = "renamed to `AccessControl`"]
-#[doc(hidden)]
-pub type Keeper = AccessControl;
+pub use crate::earlier::access_proto::*;
 
 #[cfg(test)]
 mod tests;

@@ -80,6 +80,7 @@ mod compaction;
 mod cut;
 mod damage;
 mod dedicated_log;
+mod earlier;
 mod engine;
 mod erasure;
 mod faults;
@@ -119,14 +120,5 @@ pub use store::{KeyspaceError, Options, Store};
 pub use ticket::Ticket;
 pub use writer::{CommitError, Stats, Usage, WriteError};
 
-#[deprecated = "renamed to `CloseWaiter`"]
 #[doc(hidden)]
-pub type Ending = CloseWaiter;
-
-#[deprecated = "renamed to `DamagedStore`"]
-#[doc(hidden)]
-pub type Wreck = DamagedStore;
-
-#[deprecated = "renamed to `CopyStats`"]
-#[doc(hidden)]
-pub type Copied = CopyStats;
+pub use crate::earlier::root::*;

@@ -3,18 +3,15 @@
 use aether_core::BlobId;
 use bytes::Bytes;
 use ciborium::Value;
-use http::{HeaderMap, HeaderName, StatusCode, header};
+use http::{HeaderName, StatusCode};
 use serde::{Deserialize, Serialize};
 
 use super::{MAX_INLINE, bodies::Bodies};
 use crate::{
     body::{Failure, SharedBody},
     clock::generation,
-    rules::{
-        control::{CDN_CONTROL, Control},
-        freshness::Policy,
-        storing::Audience,
-    },
+    earlier,
+    rules::{control::CDN_CONTROL, freshness::Policy, storing::Audience},
     store::{Slices, Stored},
     wire::{decode_fields, encode_fields},
 };
@@ -96,7 +93,7 @@ impl Record {
         }
         let audience = match self.audience {
             Some(audience) => audience,
-            None => legacy_audience(&fields, &self.policy)
+            None => earlier::audience(&fields, &self.policy)
                 .ok_or("the response was cached by an earlier release and may be private")?,
         };
         let (bytes, name) = match self.body {
@@ -131,12 +128,4 @@ impl Record {
             name,
         })
     }
-}
-
-/// Determines who may receive a response stored by an earlier release, if its headers say so. Those
-/// releases served one user's responses to everyone.
-fn legacy_audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
-    let audience = Audience::of(fields, &Control::effective(fields), policy);
-    let is_explicit = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
-    is_explicit.then_some(audience)
 }

@@ -88,7 +88,7 @@ fn parse(range: &[u8], len: u64) -> Option<RequestedRange> {
 }
 
 #[doc(hidden)]
-pub use RequestedRange as Wanted;
+pub use crate::earlier::rules_ranges::*;
 
 #[cfg(test)]
 mod tests {

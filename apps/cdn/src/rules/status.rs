@@ -80,7 +80,7 @@ impl fmt::Display for CacheStatus {
 }
 
 #[doc(hidden)]
-pub use CacheStatus as Told;
+pub use crate::earlier::rules_status::*;
 
 #[cfg(test)]
 mod tests {

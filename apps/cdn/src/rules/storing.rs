@@ -137,7 +137,7 @@ pub fn check(
 }
 
 #[doc(hidden)]
-pub use Uncacheable as Unfit;
+pub use crate::earlier::rules_storing::*;
 
 #[cfg(test)]
 mod tests {

@@ -142,9 +142,8 @@ impl Compact {
     }
 }
 
-#[deprecated = "renamed to `ShortId`"]
 #[doc(hidden)]
-pub type Name = ShortId;
+pub use crate::earlier::simplex_compact::*;
 
 #[cfg(test)]
 mod tests {

@@ -207,9 +207,8 @@ pub enum ItemError {
     Torn(#[from] WireError),
 }
 
-#[deprecated = "renamed to `CommandBatchId`"]
 #[doc(hidden)]
-pub type LotId = CommandBatchId;
+pub use crate::earlier::simplex_item::*;
 
 #[cfg(test)]
 mod tests {

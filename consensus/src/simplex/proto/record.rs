@@ -387,13 +387,8 @@ pub(crate) const fn kind(choice: &Choice) -> u8 {
     }
 }
 
-#[deprecated = "renamed to `OwnVotes`"]
 #[doc(hidden)]
-pub type Said = OwnVotes;
-
-#[deprecated = "renamed to `LogState`"]
-#[doc(hidden)]
-pub type Memory = LogState;
+pub use crate::earlier::simplex_record::*;
 
 #[cfg(test)]
 mod tests;

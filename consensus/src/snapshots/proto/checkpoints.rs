@@ -238,16 +238,8 @@ impl Checkpoints {
 #[error("this member's state diverged from the quorum's: the state machine is not deterministic")]
 pub struct Diverged;
 
-#[deprecated = "renamed to `StableCheckpoint`"]
 #[doc(hidden)]
-pub type Agreed = StableCheckpoint;
-
-#[deprecated = "renamed to `SnapshotMeta`"]
-#[doc(hidden)]
-pub type Made = SnapshotMeta;
-
-#[doc(hidden)]
-pub use SnapshotVerdict as Judged;
+pub use crate::earlier::snapshots_checkpoints::*;
 
 #[cfg(test)]
 mod tests {

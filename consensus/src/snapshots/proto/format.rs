@@ -202,13 +202,8 @@ fn invalid_data(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("invalid snapshot: {why}"))
 }
 
-#[deprecated = "renamed to `SnapshotEncoder`"]
 #[doc(hidden)]
-pub type Writing<I> = SnapshotEncoder<I>;
-
-#[deprecated = "renamed to `SnapshotDecoder`"]
-#[doc(hidden)]
-pub type Reading<R> = SnapshotDecoder<R>;
+pub use crate::earlier::snapshots_format::*;
 
 #[cfg(test)]
 mod tests {

@@ -184,6 +184,5 @@ fn in_text(text: &mut String, action: &PatchAction, unit: TextUnit) -> Result<()
     Ok(())
 }
 
-// Deprecated name from the first release.
 #[doc(hidden)]
-pub use self::PatchMismatch as Misfit;
+pub use crate::earlier::documents_patch::*;

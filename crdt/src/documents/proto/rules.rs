@@ -334,6 +334,5 @@ fn is_allowed(row: &Row<'_>, kind: Kind) -> bool {
     }
 }
 
-// Deprecated name from the first release.
 #[doc(hidden)]
-pub use self::VoidReason as Why;
+pub use crate::earlier::documents_rules::*;

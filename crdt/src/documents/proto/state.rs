@@ -451,6 +451,5 @@ impl Document {
     }
 }
 
-#[deprecated = "renamed to `SavedDocument`"]
 #[doc(hidden)]
-pub type Slept = SavedDocument;
+pub use crate::earlier::documents_state::*;

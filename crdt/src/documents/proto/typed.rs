@@ -258,6 +258,5 @@ impl<'a, 'b> Doc<&'a mut Edit<'b>> {
     }
 }
 
-#[deprecated = "renamed to `ShapeError`"]
 #[doc(hidden)]
-pub type Misshapen = ShapeError;
+pub use crate::earlier::documents_typed::*;

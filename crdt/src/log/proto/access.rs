@@ -466,9 +466,5 @@ pub enum ModeError {
     Group,
 }
 
-// Deprecated names from the first release.
 #[doc(hidden)]
-pub use self::{FeedAdmission as Began, FeedStatus as Standing};
-#[deprecated = "renamed to `RemovalPins`"]
-#[doc(hidden)]
-pub type Left = RemovalPins;
+pub use crate::earlier::log_access::*;

@@ -339,9 +339,8 @@ impl DeadRuns {
     }
 }
 
-#[deprecated = "renamed to `Discardable`"]
 #[doc(hidden)]
-pub type Found = Discardable;
+pub use crate::earlier::log_compact::*;
 
 #[cfg(test)]
 mod tests;

@@ -17,9 +17,6 @@
 //! A deletion covers all changes of a document, even concurrent and later ones. The next document
 //! with that name and template is of the next *generation*, which is another collection.
 
-#[cfg(feature = "net")]
-mod unlisted;
-
 use std::sync::LazyLock;
 
 use aether_core::{
@@ -27,8 +24,6 @@ use aether_core::{
     wire::{Reader, Writer},
 };
 
-#[cfg(feature = "net")]
-pub(crate) use self::unlisted::UnlistedTemplates;
 use super::{
     change::ChangeHash,
     entry::{Collection, Kind},

@@ -114,9 +114,8 @@ impl Entry {
     }
 }
 
-// Deprecated names from the first release.
 #[doc(hidden)]
-pub use self::{ChainError as Broken, SpaceRuleError as Misfit};
+pub use crate::earlier::log_entry::*;
 
 #[cfg(test)]
 mod tests;

@@ -266,9 +266,5 @@ impl Feed {
     }
 }
 
-#[deprecated = "renamed to `Branches`"]
 #[doc(hidden)]
-pub type Lanes = Branches;
-#[deprecated = "renamed to `Branch`"]
-#[doc(hidden)]
-pub type Lane = Branch;
+pub use crate::earlier::log_feed::*;

@@ -124,9 +124,8 @@ impl CitationQueue {
     }
 }
 
-#[deprecated = "renamed to `CitationQueue`"]
 #[doc(hidden)]
-pub type Citing = CitationQueue;
+pub use crate::earlier::log_frontier::*;
 
 #[cfg(test)]
 mod tests {

@@ -124,9 +124,8 @@ impl Rows for BTreeMap<Vec<u8>, Vec<u8>> {
     }
 }
 
-#[deprecated = "renamed to `ReadRecorder`"]
 #[doc(hidden)]
-pub type Noted<'a, B> = ReadRecorder<'a, B>;
+pub use crate::earlier::log_rows::*;
 
 #[cfg(test)]
 mod tests;

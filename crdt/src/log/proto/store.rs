@@ -642,15 +642,8 @@ fn node(header: &Header) -> Node {
     Node { number: header.number(), hash: header.hash(), parent }
 }
 
-#[deprecated = "renamed to `EntryStore`"]
 #[doc(hidden)]
-pub type Book<R> = EntryStore<R>;
-#[deprecated = "renamed to `FeedRecord`"]
-#[doc(hidden)]
-pub type Known = FeedRecord;
-#[deprecated = "renamed to `BranchFilter`"]
-#[doc(hidden)]
-pub type Counting = BranchFilter;
+pub use crate::earlier::log_store::*;
 
 #[cfg(test)]
 mod tests;

@@ -402,6 +402,5 @@ fn check_len(len: usize, max: usize) -> Result<(), WireError> {
     if len > max { Err(WireError::TooLong { len, max }) } else { Ok(()) }
 }
 
-// Deprecated names from the first release.
 #[doc(hidden)]
-pub use self::{MapRequest as Ask, MapResponse as Said};
+pub use crate::earlier::partitioned_message::*;

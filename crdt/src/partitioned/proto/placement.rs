@@ -299,6 +299,5 @@ pub enum Level {
     All,
 }
 
-// Deprecated name from the first release.
 #[doc(hidden)]
-pub use self::MemberStatus as Standing;
+pub use crate::earlier::partitioned_placement::*;

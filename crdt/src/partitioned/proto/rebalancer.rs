@@ -582,6 +582,5 @@ impl Protocol for Rebalancer {
     }
 }
 
-#[deprecated = "renamed to `Rebalancer`"]
 #[doc(hidden)]
-pub type Keeper = Rebalancer;
+pub use crate::earlier::partitioned_rebalancer::*;

@@ -48,15 +48,8 @@ pub const MAX_UNACKED: usize = 256;
 /// Maximum number of unacknowledged bytes per session, unless they are a single entry.
 pub const MAX_UNACKED_BYTES: usize = 1 << 20;
 
-#[deprecated = "renamed to `WireEntryId`"]
 #[doc(hidden)]
-pub type Named = WireEntryId;
-#[deprecated = "renamed to `ReceiveWindow`"]
-#[doc(hidden)]
-pub type Receiving = ReceiveWindow;
-#[deprecated = "renamed to `RowBuffer`"]
-#[doc(hidden)]
-pub type Gathered = RowBuffer;
+pub use crate::earlier::replication_sync::*;
 
 #[cfg(test)]
 mod tests;

@@ -17,10 +17,11 @@ use aether_core::{
     Domain, Hash, PublicKey,
     wire::{Reader, Writer},
 };
-use aether_store::{Batch, Durability, Log, Store, files};
+use aether_store::{Batch, Durability, Log, Store};
 
 use super::{Commit, Driver, Keyspaces, SpaceStore, StartError, opening::seed};
 use crate::{
+    earlier::saved_tips as earlier,
     log::proto::{
         id::{EntryId, FeedId, SpaceId},
         rows::{Base as _, Table},
@@ -30,9 +31,6 @@ use crate::{
 
 const ROW: u8 = Table::SavedTips.byte();
 const BOOT: Domain = Domain::new("aether 2026-12 marker identity v1");
-/// The log and the marker of earlier releases.
-pub(super) const OLD_LOG: &str = "space-ends";
-pub(super) const OLD_MARKER: &str = "spaces-ended";
 
 type Tips = BTreeMap<(SpaceId, PublicKey), EntryId>;
 
@@ -55,7 +53,7 @@ impl SavedTips {
     /// Decides whether feeds go on, and returns the tips that an earlier release saved. Neither a
     /// crash nor a full disk ends a feed here.
     pub(super) fn open(store: &Store, keyspaces: &Keyspaces) -> Result<(Self, Tips), StartError> {
-        let aether_store::Opened { log, records, .. } = store.log(OLD_LOG)?;
+        let aether_store::Opened { log, records, .. } = store.log(earlier::LOG)?;
         let rows = SpaceStore::new(keyspaces.clone(), u32::MAX);
         // An unreadable row only ends the feeds.
         let stored = rows.get(&[ROW]).ok().flatten().and_then(|row| Lineage::decode(&row));
@@ -80,7 +78,7 @@ impl SavedTips {
             // If this fails, the first write records the boot.
             let _ = store.commit(batch, Durability::Synced).wait();
         }
-        Ok((saved, read_old_log(store, &records)?))
+        Ok((saved, earlier::read(store, &records).ok_or(StartError::List)?))
     }
 
     /// Advances the marker. Must be called after each commit, before any of its entries is sent.
@@ -153,7 +151,7 @@ impl Driver {
         if let Some(log) = saved.old_log.take() {
             changes.batch.rewrite(&log, Vec::new());
             // It would vouch for a restored copy of the log. It may be gone already.
-            let _ = fs::remove_file(self.store.path().join(OLD_MARKER));
+            let _ = fs::remove_file(self.store.path().join(earlier::MARKER));
         }
         let generation = saved.count_commit(&self.store, &mut changes.batch);
         let tips = if saves_all { &self.tips } else { &changes.tips };
@@ -211,22 +209,4 @@ impl Driver {
 
 fn tip_row(author: &PublicKey) -> Vec<u8> {
     [&[ROW][..], author.as_bytes()].concat()
-}
-
-/// Reads the tips that an earlier release saved, if it shut down cleanly in this same folder.
-fn read_old_log(store: &Store, records: &[Vec<u8>]) -> Result<Tips, StartError> {
-    let stamp = files::change_stamp(&store.path().join(OLD_MARKER)).ok();
-    match records.split_first() {
-        Some((first, ends)) if stamp.as_ref() == Some(first) => {
-            ends.iter().map(|record| read_old_tip(record).ok_or(StartError::List)).collect()
-        }
-        _ => Ok(Tips::new()),
-    }
-}
-
-fn read_old_tip(record: &[u8]) -> Option<((SpaceId, PublicKey), EntryId)> {
-    let mut reader = Reader::new(record);
-    let space = SpaceId::from_hash(Hash::from_bytes(reader.array().ok()?));
-    let tip = EntryId::read(&mut reader).ok()?;
-    Some(((space, tip.feed.author), tip))
 }

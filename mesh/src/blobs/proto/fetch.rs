@@ -378,9 +378,8 @@ impl Protocol for Fetch {
     }
 }
 
-// An alias for backward compatibility. A type alias wouldn't allow importing the variants.
 #[doc(hidden)]
-pub use self::ProviderError as Trouble;
+pub use crate::earlier::blobs_fetch::*;
 
 #[cfg(test)]
 mod tests;

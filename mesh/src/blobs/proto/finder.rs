@@ -243,14 +243,8 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-// The former name, kept for compatibility. This is a re-export because variants can't be imported
-// through a type alias.
 #[doc(hidden)]
-pub use self::QueryMessage as Shout;
-
-#[deprecated = "renamed to `QueryReply`"]
-#[doc(hidden)]
-pub type Here = QueryReply;
+pub use crate::earlier::blobs_finder::*;
 
 #[cfg(test)]
 mod tests;

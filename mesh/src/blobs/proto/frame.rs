@@ -320,10 +320,8 @@ fn read_runs(reader: &mut Reader<'_>, max: usize) -> Result<Ranges, FrameError> 
     Ranges::from_runs(runs).ok_or(FrameError::Groups)
 }
 
-// The former name, kept for compatibility. This is a re-export because variants can't be imported
-// through a type alias.
 #[doc(hidden)]
-pub use self::EndReason as Why;
+pub use crate::earlier::blobs_frame::*;
 
 #[cfg(test)]
 mod tests;

@@ -504,10 +504,8 @@ impl Protocol for Balancer {
     }
 }
 
-// The former name, kept for compatibility. This is a re-export because variants can't be imported
-// through a type alias.
 #[doc(hidden)]
-pub use self::PickReason as Why;
+pub use crate::earlier::services_balancer::*;
 
 #[cfg(test)]
 mod tests;

@@ -321,9 +321,8 @@ impl Protocol for Directory {
     }
 }
 
-#[deprecated = "renamed to `PageEntry`"]
 #[doc(hidden)]
-pub type Told = PageEntry;
+pub use crate::earlier::services_directory::*;
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,8 @@
 //!
 //! The table under `# Source layout` in the crate's `lib.rs` defines the order: a module may import
 //! only from earlier rows. Importing a re-export from the crate root counts as a violation, since
-//! it hides which module the item comes from. Tests are exempt.
+//! it hides which module the item comes from. Tests are exempt, and so is the module
+//! `earlier`, which serves earlier releases for all the others.
 
 use std::{fs, path::Path};
 
@@ -60,7 +61,11 @@ fn first_segments(path: &str) -> Vec<&str> {
 fn violations(layers: &[&str], file: &Path, text: &str) -> Vec<String> {
     let module = file.with_extension("");
     let module: Vec<&str> = module.iter().filter_map(|part| part.to_str()).collect();
-    if module == ["lib"] || module == ["main"] || module.contains(&"tests") {
+    if module == ["lib"]
+        || module == ["main"]
+        || module[0] == "earlier"
+        || module.contains(&"tests")
+    {
         return Vec::new();
     }
     let Some(rank) = layers.iter().position(|layer| *layer == module[0]) else {
@@ -71,7 +76,9 @@ fn violations(layers: &[&str], file: &Path, text: &str) -> Vec<String> {
         lines.filter_map(|line| line.split("// ").next()?.split("//!").next()).collect();
     let roots = ["crate::".to_owned(), "super::".repeat(module.len())];
     let paths = roots.iter().flat_map(|root| code.split(root.as_str()).skip(1));
-    let upward = paths.flat_map(first_segments).filter(|name| !layers[..=rank].contains(name));
+    let upward = paths
+        .flat_map(first_segments)
+        .filter(|name| *name != "earlier" && !layers[..=rank].contains(name));
     upward.map(|name| format!("`{}` must not import `{name}`", module[0])).collect()
 }
 

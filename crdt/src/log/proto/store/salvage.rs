@@ -96,6 +96,5 @@ pub fn entry<B: Base>(
     Ok(payload.map(|payload| Record::Entry { header, payload }))
 }
 
-// Deprecated name from the first release.
 #[doc(hidden)]
-pub use self::Salvaged as Left;
+pub use crate::earlier::log_store_salvage::*;

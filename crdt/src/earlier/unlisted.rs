@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::RECORDS;
 use crate::log::proto::{
     change::{ActorId, Change, ChangeHash, op::read_op},
+    directory::RECORDS,
     entry::{Collection, Entry, Kind},
     id::Position,
     rows::Base,
