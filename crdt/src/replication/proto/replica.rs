@@ -96,7 +96,7 @@
 //! | `Signers` | this node's keys, and the feeds that they extend | 2, 16 |
 //! | `Commits`, `Synced` | the changes and answers that wait for the disk, and what it has | 3 |
 //! | `Sessions` | what each peer has, and is sent | 4 to 6, 11 |
-//! | `Delivery` | whether peers hold this node's writes, which `Session::holds` tells for one | |
+//! | `Delivery` | whether peers hold this node's writes, as `session/progress.rs` tells | |
 //! | `BranchLimiter` | how often each peer has replaced a branch | 7 |
 //! | `OwnRole` | the proof that this node was expelled | 11 |
 //! | `Warnings` | what users are told, and until when | 17 |
