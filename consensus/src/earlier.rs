@@ -5,6 +5,7 @@
 
 #![doc(hidden)]
 
+#[cfg(feature = "net")]
 pub(crate) mod conformance {
     pub use crate::conformance::Violation as Broken;
 }
