@@ -17,7 +17,9 @@
 //! | any but `Halted` | `Waiting` | a certificate shows a vote that it has forgotten |
 //! | any | `Halted` | it meets a fork or its own key, or the driver can't go on |
 //!
-//! A dispute is no state. A member whose state no quorum shares serves nothing, but keeps voting,
+//! A replay is no state: the driver ends it before it makes a member, or answers any request.
+//!
+//! Nor is a dispute. A member whose state no quorum shares serves nothing, but keeps voting,
 //! since the others may be the ones that are wrong.
 
 mod anchor;
