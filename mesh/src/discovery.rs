@@ -2,11 +2,13 @@
 //!
 //! The sources are seed addresses, mDNS, Kademlia, DNS, rendezvous, the addresses that members
 //! advertise, and the persisted address book. They run concurrently and only supply candidate
-//! addresses. The [`dialer`](dialer::Dialer) alone decides which peers to dial and when.
+//! addresses. The [`dialer`](dialer::Dialer) decides which peers to dial and when, until it has
+//! enough. The [`healer`](healing::Healer) also dials the few that may be beyond a split.
 
 pub(crate) mod address_book;
 pub(crate) mod dialer;
 pub(crate) mod dns;
+pub(crate) mod healing;
 pub(crate) mod inbound;
 pub(crate) mod mdns;
 pub(crate) mod nat;

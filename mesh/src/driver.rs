@@ -74,6 +74,11 @@ pub(crate) enum Command {
         /// Whether the member claims to be an admin node.
         admits: bool,
     },
+    /// A member was removed from the roster.
+    Left {
+        peer: PublicKey,
+        farewell: bool,
+    },
     Dial {
         addresses: Vec<Multiaddr>,
     },

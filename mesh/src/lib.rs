@@ -125,11 +125,12 @@ pub use self::{
     discovery::{
         dns::NameServer,
         nat::{Egress, Reachability},
+        relays::Reservation,
     },
     membership::{Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
     net::{
-        CircuitLimits, Connection, Direction, NetworkStatus, WrongClock,
+        CircuitLimits, Connection, Direction, Missing, NetworkStatus, WrongClock,
         transport::tcp_congestion_control,
     },
     node::{AccessError, BlockError, Builder, Node, Running, SpawnError},

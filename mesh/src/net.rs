@@ -8,7 +8,7 @@ mod relay_server;
 mod task;
 pub(crate) mod transport;
 
-pub use self::task::{CircuitLimits, Connection, Direction, NetworkStatus, WrongClock};
+pub use self::task::{CircuitLimits, Connection, Direction, Missing, NetworkStatus, WrongClock};
 pub(crate) use self::{
     channels::{AccessHooks, EventSenders},
     task::{Network, Parts, Query},

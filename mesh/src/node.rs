@@ -32,11 +32,12 @@ use crate::{
         handle::{Closed, KeepAlive, request},
     },
     config::{Config, Preset},
+    discovery::relays::Reservation,
     driver::{Command, DriverContext},
     identity::{peer_id, public_key},
     membership::{self, Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
-    net::{CircuitLimits, NetworkStatus, Query},
+    net::{CircuitLimits, Missing, NetworkStatus, Query},
     pubsub::{self, LargeMessages, MAX_TOPIC_NAME, OWN_TOPICS, Topic, TopicError},
     services::{self, Announced, Client, ServeError, Service, ServiceHandle},
     streams::{self, AcceptError, Incoming, OpenError, Stream, Traffic},
@@ -297,6 +298,17 @@ impl Node {
     /// through, by the relay's id.
     pub async fn circuit_limits(&self) -> Result<BTreeMap<PeerId, CircuitLimits>, Closed> {
         request(&self.inner.status, Query::CircuitLimits).await
+    }
+
+    /// Returns the state of this node's reservation at each relay that it wants to listen through.
+    pub async fn reservations(&self) -> Result<BTreeMap<PeerId, Reservation>, Closed> {
+        request(&self.inner.status, Query::Reservations).await
+    }
+
+    /// Returns the seeds and former members that aren't in this node's mesh. The node keeps dialing
+    /// them, so a mesh that has split becomes one again.
+    pub async fn missing(&self) -> Result<Missing, Closed> {
+        request(&self.inner.status, Query::Missing).await
     }
 
     /// Adds a seed address, and dials it if the node needs more peers.

@@ -4,7 +4,7 @@
 //! addresses (as text, newest first) and the write time in seconds since the Unix epoch. Writes
 //! don't wait for the disk, since lost entries are rediscovered.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use aether_core::wire::{from_cbor, to_cbor};
 use aether_store::{Batch, Durability, Keyspace, Store};
@@ -61,6 +61,18 @@ impl AddressBook {
         let all = self.known.iter();
         all.flat_map(|(peer, (addresses, _))| addresses.iter().map(|a| (*peer, a.clone())))
             .collect()
+    }
+
+    pub(crate) fn addresses(&self, peer: &PeerId) -> &[Multiaddr] {
+        self.known.get(peer).map_or(&[], |(addresses, _)| addresses)
+    }
+
+    /// Returns the peers that were last seen within `age`, the latest first.
+    pub(crate) fn seen_within(&self, age: Duration) -> Vec<PeerId> {
+        let oldest = now().saturating_sub(age.as_secs());
+        let mut seen = Vec::from_iter(self.known.iter().filter(|(_, (_, at))| *at >= oldest));
+        seen.sort_by_key(|(_, (_, at))| Reverse(*at));
+        seen.into_iter().map(|(peer, _)| *peer).collect()
     }
 
     /// Records an address advertised by a peer that this node has connected to.

@@ -65,6 +65,16 @@ pub(crate) enum Dial {
     Address(Multiaddr),
 }
 
+impl Dial {
+    /// Returns the addresses, each with the peer id if there is one.
+    pub(crate) fn into_addresses(self) -> Vec<Multiaddr> {
+        match self {
+            Self::Peer(peer, all) => all.into_iter().flat_map(|one| one.with_p2p(peer)).collect(),
+            Self::Address(address) => vec![address],
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Dialer {
     config: Config,
@@ -214,6 +224,13 @@ impl Dialer {
         self.candidates.get(peer).map_or(&[], |candidate| &candidate.addresses)
     }
 
+    /// Returns how to dial each seed, with the peer that is expected there, if that is known.
+    pub(crate) fn seeds(&self) -> impl Iterator<Item = (Option<PeerId>, Dial)> {
+        let bare = self.seeds.iter().map(|(at, seed)| (seed.peer, Dial::Address(at.clone())));
+        let named = self.candidates.iter().filter(|(_, candidate)| candidate.is_seed());
+        bare.chain(named.map(|(peer, seed)| (Some(*peer), Dial::Peer(*peer, seed.seeded.clone()))))
+    }
+
     /// Whether this node may have sent packets to `peer` recently, including hole punching attempts
     /// and packets sent before a restart. False if the peer is unknown, or if no known node could
     /// have relayed between this node and the peer.
@@ -310,6 +327,10 @@ impl Dialer {
 
     pub(crate) fn ban(&mut self, peer: PeerId) {
         self.banned.insert(peer);
+    }
+
+    pub(crate) fn is_banned(&self, peer: &PeerId) -> bool {
+        self.banned.contains(peer)
     }
 
     pub(crate) fn unban(&mut self, peer: &PeerId) {

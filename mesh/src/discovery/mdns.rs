@@ -8,6 +8,7 @@
 use std::{
     pin::Pin,
     task::{Context, Poll},
+    thread::{self, JoinHandle},
     time::Duration,
 };
 
@@ -22,7 +23,7 @@ use libp2p::{
         THandlerInEvent, THandlerOutEvent, ToSwarm, behaviour::ExpiredListenAddr,
     },
 };
-use tokio::time::Sleep;
+use tokio::{runtime, sync::oneshot, time::Sleep};
 
 /// Maximum wait for a listen address before the first query.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,6 +46,42 @@ pub(crate) struct MeshMdns {
     /// The time at which queries start even without a listen address, so that a node with no
     /// listeners still discovers peers.
     start_timer: Pin<Box<Sleep>>,
+    responders: Responders,
+}
+
+/// The runtime of the tasks that answer queries. libp2p never ends those tasks, and they would go
+/// on answering for a node that has stopped. Dropping this ends them.
+struct Responders {
+    runtime: runtime::Handle,
+    thread: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+impl Responders {
+    fn start() -> std::io::Result<Self> {
+        let (stop, stopped) = oneshot::channel();
+        let (started, handle) = std::sync::mpsc::sync_channel(1);
+        // The thread builds the runtime, because no task may drop one.
+        let thread = thread::Builder::new().name("aether-mdns".to_owned()).spawn(move || {
+            match runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => {
+                    let _ = started.send(Ok(runtime.handle().clone()));
+                    let _ = runtime.block_on(stopped);
+                }
+                Err(error) => _ = started.send(Err(error)),
+            }
+        })?;
+        let runtime = handle.recv().map_err(std::io::Error::other)??;
+        Ok(Self { runtime, thread: Some((stop, thread)) })
+    }
+}
+
+impl Drop for Responders {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.thread.take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+    }
 }
 
 impl MeshMdns {
@@ -52,7 +89,13 @@ impl MeshMdns {
         let config = mdns::Config { query_interval: QUERY_INTERVAL, ..mdns::Config::default() };
         let inner = mdns::tokio::Behaviour::new(config, local)?;
         let start_timer = Box::pin(tokio::time::sleep(START_TIMEOUT));
-        Ok(Self { inner, mark: mark(mesh), has_started: false, start_timer })
+        Ok(Self {
+            inner,
+            mark: mark(mesh),
+            has_started: false,
+            start_timer,
+            responders: Responders::start()?,
+        })
     }
 }
 
@@ -135,6 +178,7 @@ impl NetworkBehaviour for MeshMdns {
             return Poll::Pending;
         }
         self.has_started = true;
+        let _spawns_there = self.responders.runtime.enter();
         loop {
             let event = std::task::ready!(self.inner.poll(cx));
             if let ToSwarm::GenerateEvent(event) = event {

@@ -5,8 +5,9 @@
 //! 1. The node always listens through configured relays.
 //! 2. A node without a public IPv4 address of its own listens through up to [`MAX_DISCOVERED`]
 //!    relays among its connected peers. It stops using those relays once it has such an address.
-//! 3. A relay that refuses or is lost is retried with a backoff that doubles from 5 seconds up to 5
-//!    minutes. A discovered relay is removed when its peer disconnects.
+//! 3. A relay is one peer, at which the node has one reservation. Its addresses are tried in turn.
+//! 4. A relay that refuses or is lost at all its addresses is retried with a backoff that doubles
+//!    from 5 seconds up to 5 minutes. A discovered relay is removed when its peer disconnects.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,40 +22,63 @@ const MAX_DISCOVERED: usize = 2;
 const MAX_KNOWN: usize = 64;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
 
+/// The state of a node's reservation at a relay, through which other nodes can then reach it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reservation {
+    /// The relay has accepted it, and it hasn't ended.
+    Held,
+    /// The relay is unreachable, has refused, or has not answered yet.
+    #[default]
+    Lacking,
+    /// It had expired when it arrived: this node's clock is far ahead of the relay's.
+    ClockAhead,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Relays {
-    /// Relays by address, which ends in the relay's peer id.
-    known: BTreeMap<Multiaddr, Relay>,
+    /// Relays by their peer id. An address without one is a relay of its own, and never works.
+    known: BTreeMap<Result<PeerId, Multiaddr>, Relay>,
 }
 
 #[derive(Debug, Default)]
 struct Relay {
+    /// Each ends in the relay's peer id. The first is in use, or is tried next.
+    addresses: Vec<Multiaddr>,
     is_configured: bool,
     listener: Option<ListenerId>,
+    reservation: Reservation,
+    /// The attempts since the last success.
     failures: u32,
     until: Time,
 }
 
+fn key(address: &Multiaddr) -> Result<PeerId, Multiaddr> {
+    split_peer(address.clone()).1.ok_or_else(|| address.clone())
+}
+
 impl Relays {
     pub(crate) fn new(configured: impl IntoIterator<Item = Multiaddr>) -> Self {
-        let relay = || Relay { is_configured: true, ..Relay::default() };
-        Self { known: configured.into_iter().map(|address| (address, relay())).collect() }
+        let mut relays = Self::default();
+        for address in configured {
+            let relay = relays.known.entry(key(&address)).or_default();
+            relay.is_configured = true;
+            relay.addresses.push(address);
+        }
+        relays
     }
 
     /// Adds a connected peer that offers relaying.
     pub(crate) fn on_discovered(&mut self, address: Multiaddr) {
-        let peer = split_peer(address.clone()).1;
-        let is_new = !self.known.keys().any(|known| split_peer(known.clone()).1 == peer);
-        if is_new && self.known.len() < MAX_KNOWN {
-            self.known.insert(address, Relay::default());
+        if self.known.len() < MAX_KNOWN {
+            let relay = self.known.entry(key(&address));
+            relay.or_insert_with(|| Relay { addresses: vec![address], ..Relay::default() });
         }
     }
 
     /// Removes a disconnected peer, unless it is a configured relay.
     pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
-        self.known.retain(|address, relay| {
-            relay.is_configured || split_peer(address.clone()).1.as_ref() != Some(peer)
-        });
+        self.known.retain(|key, relay| relay.is_configured || key.as_ref() != Ok(peer));
     }
 
     /// Returns the relays to start listening through.
@@ -62,16 +86,12 @@ impl Relays {
         let found = |relay: &&Relay| !relay.is_configured && relay.listener.is_some();
         let capacity = MAX_DISCOVERED.saturating_sub(self.known.values().filter(found).count());
         let capacity = if is_public { 0 } else { capacity };
-        let ready =
-            |(_, relay): &(&Multiaddr, &Relay)| relay.listener.is_none() && relay.until <= now;
+        let ready = |relay: &&Relay| relay.listener.is_none() && relay.until <= now;
         let (configured, mut found): (Vec<_>, Vec<_>) =
-            self.known.iter().filter(ready).partition(|(_, relay)| relay.is_configured);
-        found.sort_by_key(|(_, relay)| relay.failures);
-        configured
-            .into_iter()
-            .chain(found.into_iter().take(capacity))
-            .map(|(a, _)| a.clone())
-            .collect()
+            self.known.values().filter(ready).partition(|relay| relay.is_configured);
+        found.sort_by_key(|relay| relay.failures);
+        let due = configured.into_iter().chain(found.into_iter().take(capacity));
+        due.map(|relay| relay.addresses[0].clone()).collect()
     }
 
     /// Returns the relay listeners that are no longer needed.
@@ -80,8 +100,19 @@ impl Relays {
         found.filter_map(|relay| relay.listener).collect()
     }
 
+    /// Returns the reservations at the configured relays, and at the others that were asked.
+    pub(crate) fn reservations(&self) -> BTreeMap<PeerId, Reservation> {
+        let is_wanted = |relay: &Relay| {
+            relay.is_configured
+                || relay.listener.is_some()
+                || relay.reservation != Reservation::Lacking
+        };
+        let wanted = self.known.iter().filter(|(_, relay)| is_wanted(relay));
+        wanted.filter_map(|(key, relay)| Some((*key.as_ref().ok()?, relay.reservation))).collect()
+    }
+
     pub(crate) fn on_listening(&mut self, address: &Multiaddr, listener: ListenerId) {
-        if let Some(relay) = self.known.get_mut(address) {
+        if let Some(relay) = self.known.get_mut(&key(address)) {
             relay.listener = Some(listener);
         }
     }
@@ -90,23 +121,30 @@ impl Relays {
     pub(crate) fn on_accepted(&mut self, listener: ListenerId) {
         if let Some(relay) = self.known.values_mut().find(|r| r.listener == Some(listener)) {
             relay.failures = 0;
+            relay.reservation = Reservation::Held;
         }
     }
 
     /// Records that a listener closed. Returns the relay that it listened through, if any.
-    pub(crate) fn on_closed(&mut self, now: Time, listener: ListenerId) -> Option<Multiaddr> {
-        let mut all = self.known.iter().filter(|(_, relay)| relay.listener == Some(listener));
-        let address = all.next()?.0.clone();
-        self.on_refused(now, &address);
+    pub(crate) fn on_closed(
+        &mut self,
+        now: Time,
+        listener: ListenerId,
+        is_clock_ahead: bool,
+    ) -> Option<Multiaddr> {
+        let relay = self.known.values_mut().find(|relay| relay.listener == Some(listener))?;
+        let address = relay.addresses[0].clone();
+        relay.on_failed(now);
+        if is_clock_ahead {
+            relay.reservation = Reservation::ClockAhead;
+        }
         Some(address)
     }
 
     /// Backs off after listening through a relay failed.
     pub(crate) fn on_refused(&mut self, now: Time, address: &Multiaddr) {
-        if let Some(relay) = self.known.get_mut(address) {
-            relay.listener = None;
-            relay.until = now + BACKOFF.nth(relay.failures);
-            relay.failures = relay.failures.saturating_add(1);
+        if let Some(relay) = self.known.get_mut(&key(address)) {
+            relay.on_failed(now);
         }
     }
 
@@ -114,6 +152,19 @@ impl Relays {
     pub(crate) fn reset_backoff(&mut self) {
         for relay in self.known.values_mut() {
             relay.until = Time::ZERO;
+        }
+    }
+}
+
+impl Relay {
+    fn on_failed(&mut self, now: Time) {
+        self.listener = None;
+        self.reservation = Reservation::Lacking;
+        self.addresses.rotate_left(1);
+        self.failures = self.failures.saturating_add(1);
+        let addresses = u32::try_from(self.addresses.len()).unwrap_or(u32::MAX);
+        if self.failures.is_multiple_of(addresses) {
+            self.until = now + BACKOFF.nth(self.failures / addresses - 1);
         }
     }
 }
@@ -153,6 +204,28 @@ mod tests {
     }
 
     #[test]
+    fn a_relay_with_two_addresses_gets_one_reservation_by_the_one_that_works() {
+        let (peer, tcp) = relay(1);
+        let quic: Multiaddr = format!("/ip4/192.0.2.1/udp/1/quic-v1/p2p/{peer}").parse().unwrap();
+        let mut relays = Relays::new([quic.clone(), tcp.clone()]);
+        let listen = |relays: &mut Relays, address: &Multiaddr| {
+            assert_eq!(relays.due(Time::ZERO, false), std::slice::from_ref(address));
+            let listener = ListenerId::next();
+            relays.on_listening(address, listener);
+            listener
+        };
+        let blocked = listen(&mut relays, &quic);
+        relays.on_closed(Time::ZERO, blocked, false);
+        let open = listen(&mut relays, &tcp);
+        assert_eq!(relays.reservations()[&peer], Reservation::Lacking);
+        relays.on_accepted(open);
+        assert_eq!(relays.reservations()[&peer], Reservation::Held);
+        assert_eq!(relays.due(Time::ZERO, false), []);
+        relays.on_closed(Time::ZERO, open, true);
+        assert_eq!(relays.reservations()[&peer], Reservation::ClockAhead);
+    }
+
+    #[test]
     fn one_that_refuses_is_asked_ever_less_often() {
         let (_, address) = relay(1);
         let mut relays = Relays::new([address.clone()]);
@@ -160,7 +233,7 @@ mod tests {
         for _ in 0..8 {
             let listener = ListenerId::next();
             relays.on_listening(&address, listener);
-            assert_eq!(relays.on_closed(now, listener), Some(address.clone()));
+            assert_eq!(relays.on_closed(now, listener, false), Some(address.clone()));
             let begun = now;
             while relays.due(now, true).is_empty() {
                 now = now + Duration::from_secs(1);

@@ -131,6 +131,7 @@ impl RosterDriver {
                 }
                 roster::Output::Left { peer, farewell } => {
                     effects.events.push(ServicesEvent::MemberLeft { peer, farewell });
+                    effects.commands.push(Command::Left { peer, farewell });
                     let peer = peer_id(&peer);
                     tracing::info!(%peer, farewell, "member left or failed");
                     let event = match farewell {

@@ -213,8 +213,8 @@ fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<Memo
     let name = StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash");
     let mut config = kad::Config::new(name);
     config.set_query_timeout(Duration::from_secs(20));
-    // The driver bootstraps more often while it may find someone.
-    config.set_periodic_bootstrap_interval(Some(Duration::from_secs(600)));
+    // The driver fills the table from the roster.
+    config.set_periodic_bootstrap_interval(None);
     config.set_record_filtering(kad::StoreInserts::FilterBoth);
     // No limit here: remote records are limited when they are received, and local ones when they
     // are created.
@@ -245,7 +245,6 @@ fn relay_server(local: PeerId, config: &Config) -> Option<RelayServer> {
         max_circuit_duration: config.relay.circuit_time,
         max_circuit_bytes: config.relay.circuit_bytes,
         max_circuits: config.relay.max_circuits,
-        max_reservations: config.relay.max_reservations,
         max_circuits_per_peer: 64,
         reservation_rate_limiters: Vec::new(),
         circuit_src_rate_limiters: Vec::new(),
@@ -256,5 +255,5 @@ fn relay_server(local: PeerId, config: &Config) -> Option<RelayServer> {
         .circuit_src_per_peer(RELAY_BURST, Duration::from_secs(1));
     // An explicitly configured relay is enabled even without a confirmed address. Other nodes start
     // relaying once they are reachable.
-    Some(RelayServer::new(local, limits, is_asked))
+    Some(RelayServer::new(local, limits, config.relay.max_reservations, is_asked))
 }

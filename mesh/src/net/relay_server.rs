@@ -1,10 +1,17 @@
-//! libp2p's relay server, which is never told of relayed connections.
+//! libp2p's relay server, with two corrections.
 //!
-//! It has no handler on such a connection, but libp2p-relay 0.22 sends each change of its status to
-//! all connections that it knows. The task of a relayed one then panics. The swarm doesn't notice,
-//! so the peer would stay connected, and nothing would reach it any more.
+//! It counts a renewal against its limit of reservations, so a full relay would turn its own users
+//! away. The limit is therefore kept here, by peer.
+//!
+//! It is never told of relayed connections. It has no handler on those, but libp2p-relay 0.22 sends
+//! each change of its status to all connections that it knows. The task of a relayed one then
+//! panics. The swarm doesn't notice, so the peer would stay connected, and nothing would reach it.
 
-use std::task::{Context, Poll};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll, ready},
+};
 
 use libp2p::{
     Multiaddr, PeerId,
@@ -16,11 +23,41 @@ use libp2p::{
     },
 };
 
-pub(crate) struct RelayServer(relay::Behaviour);
+pub(crate) struct RelayServer {
+    inner: relay::Behaviour,
+    holders: Holders,
+}
+
+/// The peers that have a reservation.
+#[derive(Clone, Default)]
+struct Holders(Arc<Mutex<BTreeSet<PeerId>>>);
+
+impl Holders {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<PeerId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a peer gets, or keeps, one of `most` reservations.
+    fn admit(&self, peer: PeerId, most: usize) -> bool {
+        let mut holders = self.lock();
+        holders.contains(&peer) || (holders.len() < most && holders.insert(peer))
+    }
+}
 
 impl RelayServer {
-    pub(crate) fn new(local: PeerId, config: relay::Config, is_enabled: bool) -> Self {
-        let mut server = Self(relay::Behaviour::new(local, config));
+    pub(crate) fn new(
+        local: PeerId,
+        mut config: relay::Config,
+        max_reservations: usize,
+        is_enabled: bool,
+    ) -> Self {
+        let holders = Holders::default();
+        let admitted = holders.clone();
+        config.max_reservations = usize::MAX;
+        // The last limiter is asked only if nothing else refuses the reservation.
+        let admit = move |peer, _: &Multiaddr, _| admitted.admit(peer, max_reservations);
+        config.reservation_rate_limiters.push(Box::new(admit));
+        let mut server = Self { inner: relay::Behaviour::new(local, config), holders };
         server.set_enabled(is_enabled);
         server
     }
@@ -28,7 +65,7 @@ impl RelayServer {
     /// Starts or stops offering to relay. Open circuits last until their limits.
     pub(crate) fn set_enabled(&mut self, is_enabled: bool) {
         let status = if is_enabled { relay::Status::Enable } else { relay::Status::Disable };
-        self.0.set_status(Some(status));
+        self.inner.set_status(Some(status));
     }
 }
 
@@ -43,7 +80,7 @@ impl NetworkBehaviour for RelayServer {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.0.handle_established_inbound_connection(id, peer, local, remote)
+        self.inner.handle_established_inbound_connection(id, peer, local, remote)
     }
 
     fn handle_established_outbound_connection(
@@ -54,14 +91,19 @@ impl NetworkBehaviour for RelayServer {
         role: Endpoint,
         port_use: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.0.handle_established_outbound_connection(id, peer, address, role, port_use)
+        self.inner.handle_established_outbound_connection(id, peer, address, role, port_use)
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        if let FromSwarm::ConnectionClosed(closed) = event
+            && closed.remaining_established == 0
+        {
+            self.holders.lock().remove(&closed.peer_id);
+        }
         match event {
             FromSwarm::ConnectionEstablished(opened) if opened.endpoint.is_relayed() => {}
             FromSwarm::ConnectionClosed(closed) if closed.endpoint.is_relayed() => {}
-            event => self.0.on_swarm_event(event),
+            event => self.inner.on_swarm_event(event),
         }
     }
 
@@ -71,11 +113,15 @@ impl NetworkBehaviour for RelayServer {
         id: ConnectionId,
         event: THandlerOutEvent<Self>,
     ) {
-        self.0.on_connection_handler_event(peer, id, event);
+        self.inner.on_connection_handler_event(peer, id, event);
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<relay::Event, THandlerInEvent<Self>>> {
-        self.0.poll(cx)
+        let action = ready!(self.inner.poll(cx));
+        if let ToSwarm::GenerateEvent(relay::Event::ReservationTimedOut { src_peer_id }) = &action {
+            self.holders.lock().remove(src_peer_id);
+        }
+        Poll::Ready(action)
     }
 }
 
@@ -92,7 +138,8 @@ mod tests {
 
     /// Whether a server sends a connection anything when it is enabled, or disabled.
     fn notifies(endpoint: &ConnectedPoint, is_enabled: bool) -> bool {
-        let mut server = RelayServer::new(PeerId::random(), relay::Config::default(), !is_enabled);
+        let mut server =
+            RelayServer::new(PeerId::random(), relay::Config::default(), 1, !is_enabled);
         let connection_id = ConnectionId::new_unchecked(1);
         server.on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
             peer_id: PeerId::random(),
@@ -107,6 +154,13 @@ mod tests {
             Poll::Ready(ToSwarm::NotifyHandler { handler: NotifyHandler::One(id), .. })
                 if id == connection_id
         )
+    }
+
+    #[test]
+    fn a_full_relay_renews_reservations_but_makes_no_new_one() {
+        let holders = Holders::default();
+        let [first, second] = [PeerId::random(), PeerId::random()];
+        assert_eq!([first, second, first].map(|peer| holders.admit(peer, 1)), [true, false, true]);
     }
 
     #[test]

@@ -11,12 +11,14 @@ mod cards;
 mod events;
 mod external_addresses;
 mod gossip;
+mod healing;
 mod lan;
 mod link;
 mod maintenance;
 mod probes;
 mod providers;
 mod relaying;
+mod routing;
 mod status;
 mod stock_peers;
 mod tcp_dials;
@@ -49,6 +51,7 @@ use self::{
     upgrade::Attempt,
 };
 pub use self::{
+    healing::Missing,
     relaying::CircuitLimits,
     status::{Connection, Direction, NetworkStatus, WrongClock},
 };
@@ -70,11 +73,12 @@ use crate::{
     config::{Config, Preset, Roles},
     discovery::{
         self, Scope,
-        address_book::AddressBook,
+        address_book::{self, AddressBook},
         dialer::{Dial, Dialer},
         dns::{self, Dns},
+        healing::Healer,
         nat::{Egress, Reachability},
-        relays::Relays,
+        relays::{Relays, Reservation},
     },
     driver::Command,
     identity::{peer_id, public_key},
@@ -111,6 +115,7 @@ pub(crate) struct Network {
     pub(crate) address_book: AddressBook,
     hearing: Hearing,
     dialer: Dialer,
+    healer: Healer,
     dns: Dns,
     /// The seeds that have a DNS name, which is resolved repeatedly.
     names: BTreeSet<Multiaddr>,
@@ -146,9 +151,6 @@ pub(crate) struct Network {
     requests: BTreeSet<OutboundRequestId>,
     next_tick: Time,
     next_discovery: Time,
-    next_bootstrap: Time,
-    /// The end of the rest from bootstraps after connections were scarce.
-    crowded_until: Time,
     draining: Option<(Time, oneshot::Sender<()>)>,
     /// Swarm events received before this driver started.
     early: Vec<SwarmEvent<BehaviourEvent>>,
@@ -221,6 +223,7 @@ impl Network {
             ..discovery::dialer::Config::default()
         };
         let dialer = Dialer::new(dialing, *swarm.local_peer_id(), parts.seed);
+        let healer = Healer::new(heal_interval(config.preset), parts.clock.now(), !parts.seed);
         let budget = Budget::new(config.limits.budget.clone());
         let access = parts.access;
         Self {
@@ -232,6 +235,7 @@ impl Network {
             address_book: parts.address_book,
             hearing,
             dialer,
+            healer,
             dns: parts.dns,
             names: config.dns.iter().map(|name| Protocol::Dnsaddr(name.into()).into()).collect(),
             resolved: mpsc::channel(16),
@@ -257,8 +261,6 @@ impl Network {
             requests: BTreeSet::new(),
             next_tick: Time::ZERO,
             next_discovery: Time::ZERO,
-            next_bootstrap: Time::ZERO,
-            crowded_until: Time::ZERO,
             draining: None,
             early: parts.early,
             config,
@@ -367,6 +369,7 @@ impl Network {
                 }
                 self.on_card(peer, incarnation, addresses);
             }
+            Command::Left { peer, farewell } => self.on_left(peer_id(&peer), farewell),
             Command::Dial { addresses } => {
                 addresses.into_iter().for_each(|address| self.add_seed(address));
                 self.dial();
@@ -420,6 +423,15 @@ impl Network {
     fn on_resolved(&mut self, (name, addresses): Resolved) {
         self.dialer.on_resolved(name, addresses);
         self.dial();
+    }
+}
+
+/// Returns the time between two dials of nodes that the roster lacks. A dial on one machine fails
+/// at once, and costs next to nothing.
+const fn heal_interval(preset: Preset) -> Duration {
+    match preset {
+        Preset::Local => Duration::from_secs(5),
+        Preset::Lan | Preset::Internet | Preset::Closed => Duration::from_secs(30),
     }
 }
 

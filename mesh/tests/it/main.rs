@@ -20,6 +20,7 @@ mod pings;
 mod relays;
 mod released;
 mod services;
+mod splits;
 mod stock_peers;
 mod streams;
 mod topics;

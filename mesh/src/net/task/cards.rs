@@ -61,14 +61,21 @@ impl Network {
     pub(super) fn on_card(&mut self, peer: PublicKey, incarnation: u64, addresses: Vec<String>) {
         let peer = peer_id(&peer);
         let addresses = addresses.iter().filter_map(|address| address.parse().ok());
-        for address in discovery::one_per_relay(addresses) {
-            if self.is_routable(&address) {
-                self.on_peer_address(&address);
-                self.dialer.add_address(peer, address);
-            }
+        let mut addresses = Vec::from_iter(discovery::one_per_relay(addresses));
+        addresses.retain(|address| self.is_routable(address));
+        for address in &addresses {
+            self.on_peer_address(address);
+            self.dialer.add_address(peer, address.clone());
         }
+        self.healer.on_listed(peer);
+        self.add_route(peer, addresses);
         self.on_incarnation(peer, incarnation);
         self.dial();
+    }
+
+    pub(super) fn on_left(&mut self, peer: PeerId, farewell: bool) {
+        self.healer.on_left(peer, farewell);
+        self.remove_route(&peer);
     }
 
     /// Forces a restarted peer to reconnect. After a crash, the peer reconnects before QUIC times

@@ -5,7 +5,7 @@ use std::io;
 use libp2p::{
     PeerId, StreamProtocol, TransportError,
     core::ConnectedPoint,
-    identify, kad, ping, relay, rendezvous,
+    identify, ping, relay, rendezvous,
     swarm::{ConnectionId, DialError},
 };
 
@@ -54,7 +54,8 @@ impl Network {
                 self.on_addresses();
             }
             SwarmEvent::ListenerClosed { listener_id, reason, .. } => {
-                match self.relays.on_closed(self.clock.now(), listener_id) {
+                let is_clock_ahead = reason.as_ref().is_err_and(relaying::has_expired);
+                match self.relays.on_closed(self.clock.now(), listener_id, is_clock_ahead) {
                     Some(relay) => tracing::info!(
                         %relay,
                         ?reason,
@@ -139,23 +140,7 @@ impl Network {
         }
     }
 
-    fn on_kad(&mut self, event: kad::Event) {
-        match event {
-            kad::Event::InboundRequest { request } => self.on_kad_request(request),
-            kad::Event::RoutingUpdated { peer, is_new_peer, addresses, .. } => {
-                if is_new_peer {
-                    self.on_routing_grown();
-                }
-                self.on_discovered(addresses.iter().map(|address| (peer, address.clone())));
-            }
-            kad::Event::OutboundQueryProgressed { id, result, step, .. } => {
-                self.on_query(id, result, step.last);
-            }
-            _ => {}
-        }
-    }
-
-    fn on_discovered(&mut self, found: impl Iterator<Item = (PeerId, Multiaddr)>) {
+    pub(super) fn on_discovered(&mut self, found: impl Iterator<Item = (PeerId, Multiaddr)>) {
         for (peer, address) in found {
             let bare = discovery::split_peer(address).0;
             if self.is_routable(&bare) {
@@ -353,7 +338,6 @@ impl Network {
             for topic in topics {
                 self.to_topics.send(TopicsEvent::Neighbour { topic, peer: key });
             }
-            self.bootstrap();
             if self
                 .config
                 .rendezvous

@@ -27,27 +27,29 @@ impl Network {
 
     fn dial_if(&mut self, condition: PeerCondition) {
         for dial in self.dialer.due(self.clock.now()) {
-            let result = match &dial {
-                Dial::Peer(peer, addresses) => {
-                    let options = DialOpts::peer_id(*peer).addresses(addresses.clone());
-                    self.swarm.dial(options.condition(condition).build())
-                }
-                Dial::Address(address) if self.swarm.listeners().any(|own| own == address) => {
-                    continue;
-                }
-                Dial::Address(address) => self.swarm.dial(address.clone()),
-            };
-            // Another component is already dialing; the swarm will report the result.
-            if matches!(result, Err(DialError::DialPeerConditionFalse(_))) {
-                continue;
-            }
-            if let (Err(error), Dial::Peer(peer, _)) = (result, &dial) {
-                tracing::debug!(%peer, %error, "failed to dial peer");
-                self.dialer.on_dial_failed(self.clock.now(), *peer);
-            }
+            self.start_dial(&dial, condition);
         }
         let dialer = &self.dialer;
         self.swarm.behaviour_mut().streams.dial_found(|peer| dialer.addresses(peer));
+    }
+
+    pub(super) fn start_dial(&mut self, dial: &Dial, condition: PeerCondition) {
+        let result = match dial {
+            Dial::Peer(peer, addresses) => {
+                let options = DialOpts::peer_id(*peer).addresses(addresses.clone());
+                self.swarm.dial(options.condition(condition).build())
+            }
+            Dial::Address(address) if self.swarm.listeners().any(|own| own == address) => return,
+            Dial::Address(address) => self.swarm.dial(address.clone()),
+        };
+        // Another component is already dialing; the swarm will report the result.
+        if matches!(result, Err(DialError::DialPeerConditionFalse(_))) {
+            return;
+        }
+        if let (Err(error), Dial::Peer(peer, _)) = (result, dial) {
+            tracing::debug!(%peer, %error, "failed to dial peer");
+            self.dialer.on_dial_failed(self.clock.now(), *peer);
+        }
     }
 
     pub(super) fn on_tick(&mut self) {
@@ -65,7 +67,6 @@ impl Network {
         self.upgrade_relayed(now);
         self.maintain_tcp_dials(now);
         self.find_stock_peers(now);
-        self.rest_if_crowded(now);
         self.trim(now);
         self.swarm.behaviour_mut().streams.on_tick();
         self.expire_tests(now);
@@ -80,6 +81,7 @@ impl Network {
         }
         self.dialer.set_cut_off(self.is_cut_off());
         self.dial();
+        self.heal(now);
         self.metrics.peers.set(i64::try_from(self.peers.len()).unwrap_or(i64::MAX));
     }
 
@@ -92,19 +94,8 @@ impl Network {
             && !links.any(|link| !link.relayed && is_global(&link.address))
     }
 
-    /// Whether every peer in the routing table is connected, as in a small mesh at rest. New
-    /// members then become known by their cards.
-    fn is_connected_to_all_known(&mut self) -> bool {
-        let mut buckets = self.swarm.behaviour_mut().kad.kbuckets();
-        buckets.all(|bucket| {
-            bucket.iter().all(|entry| self.peers.contains_key(entry.node.key.preimage()))
-        })
-    }
-
     fn discover(&mut self) {
-        if !self.is_connected_to_all_known() {
-            self.bootstrap();
-        }
+        self.bootstrap_if_alone();
         self.restore_candidates();
         self.names.iter().for_each(|name| self.look_up(name.clone()));
         for address in self.config.rendezvous.clone() {
@@ -149,15 +140,6 @@ impl Network {
             tracing::debug!(%error, %point, "failed to register at the rendezvous point");
         }
         client.discover(Some(namespace), None, None, point);
-    }
-
-    /// Starts a Kademlia bootstrap to find nearby peers, at most once a second.
-    pub(super) fn bootstrap(&mut self) {
-        let now = self.clock.now();
-        if now >= self.next_bootstrap && !self.peers.is_empty() && self.may_bootstrap(now) {
-            self.next_bootstrap = now + Duration::from_secs(1);
-            let _ = self.swarm.behaviour_mut().kad.bootstrap();
-        }
     }
 
     /// Closes the duplicate connections left by simultaneous dials.

@@ -26,6 +26,13 @@ impl CircuitLimits {
     }
 }
 
+/// Whether a relay's listener has closed because its reservation had expired when it arrived.
+pub(super) fn has_expired(error: &std::io::Error) -> bool {
+    // The transports wrap the error in layers that hide its type.
+    let expired = relay::outbound::hop::ProtocolViolation::InvalidReservationExpiration;
+    format!("{error:?}").contains(&format!("{expired:?}"))
+}
+
 impl Network {
     /// Keeps a node of another mesh connected if this node relays for it, and returns whether so.
     pub(super) fn admit_guest(&mut self, peer: PeerId) -> bool {

@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::{CircuitLimits, Egress, Link, Network, Reachability};
+use super::{CircuitLimits, Egress, Link, Missing, Network, Reachability, Reservation};
 use crate::{
     access::PeerAccess,
     discovery::{self, Scope, dns::NameServer},
@@ -109,12 +109,16 @@ fn wrong_clock((peer, ahead): (&PeerId, &i64)) -> WrongClock {
 pub(crate) enum Query {
     Status(oneshot::Sender<NetworkStatus>),
     CircuitLimits(oneshot::Sender<BTreeMap<PeerId, CircuitLimits>>),
+    Reservations(oneshot::Sender<BTreeMap<PeerId, Reservation>>),
+    Missing(oneshot::Sender<Missing>),
 }
 
 impl Network {
     pub(super) fn answer(&self, query: Query) {
         match query {
             Query::Status(reply) => drop(reply.send(self.status())),
+            Query::Reservations(reply) => _ = reply.send(self.relays.reservations()),
+            Query::Missing(reply) => _ = reply.send(self.missing()),
             Query::CircuitLimits(reply) => {
                 let mut limits = self.circuit_limits.clone();
                 limits.retain(|relay, _| self.peers.contains_key(relay));

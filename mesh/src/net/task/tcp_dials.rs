@@ -110,11 +110,12 @@ impl Network {
     /// Dials a peer's TCP addresses, if all its direct connections are by QUIC.
     fn dial_tcp(&mut self, peer: PeerId) {
         let now = self.clock.now();
+        let is_crowded = self.is_crowded();
         let Some(state) = self.peers.get_mut(&peer) else { return };
         let mut direct = state.connections.values().filter(|link| !link.relayed).peekable();
         let lacks_tcp = direct.peek().is_some() && direct.all(Link::is_quic);
         let dial = &mut state.tcp;
-        let is_resting = dial.pending.is_some() || now < dial.retry_at.max(self.crowded_until);
+        let is_resting = dial.pending.is_some() || now < dial.retry_at || is_crowded;
         if !lacks_tcp || is_resting || self.config.preset == Preset::Local {
             return;
         }

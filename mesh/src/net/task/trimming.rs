@@ -1,19 +1,20 @@
 //! Keeping a quarter of the connections free, in a mesh with more members than fit.
 //!
 //! That works only if nothing redials the peers that were dropped. So the roster doesn't probe
-//! them out of turn, and Kademlia, whose bootstrap dials much of the mesh, gets a rest.
+//! them out of turn.
 
 use std::cmp::Reverse;
-
-use libp2p::kad::QueryInfo;
 
 use super::*;
 use crate::config::Limits;
 
-/// How long a node that had too many peers doesn't look for more.
-const REST: Duration = Duration::from_secs(300);
-
 impl Network {
+    /// Whether connections are scarce.
+    pub(super) fn is_crowded(&self) -> bool {
+        let connections = self.swarm.network_info().connection_counters().num_established();
+        connections as usize > self.config.limits.max_kept_peers()
+    }
+
     /// Frees capacity near the connection limit by dropping peers that are in no gossip mesh and
     /// have no open stream. Guests and stock subscribers stay, since they may know no other node.
     pub(super) fn trim(&mut self, now: Time) {
@@ -34,31 +35,6 @@ impl Network {
             let _ = self.swarm.disconnect_peer_id(peer);
         }
     }
-
-    /// If connections are scarce, cuts the current step of each bootstrap short and begins a rest.
-    pub(super) fn rest_if_crowded(&mut self, now: Time) {
-        let connections: usize = self.peers.values().map(|peer| peer.connections.len()).sum();
-        if connections <= self.config.limits.max_kept_peers() {
-            return;
-        }
-        self.crowded_until = now + REST;
-        for mut query in self.swarm.behaviour_mut().kad.iter_queries_mut() {
-            if is_bootstrap(query.info()) {
-                query.finish();
-            }
-        }
-    }
-
-    /// Whether to start a bootstrap. A node with enough peers runs one at a time, or rests.
-    pub(super) fn may_bootstrap(&self, now: Time) -> bool {
-        let mut queries = self.swarm.behaviour().kad.iter_queries();
-        self.peers.len() < self.config.limits.target_peers
-            || (now >= self.crowded_until && !queries.any(|query| is_bootstrap(query.info())))
-    }
-}
-
-const fn is_bootstrap(query: &QueryInfo) -> bool {
-    matches!(query, QueryInfo::Bootstrap { .. })
 }
 
 /// Chooses which of the `idle` peers to drop, by the age of their connections.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aether_crdt::proto::time::MAX_LEAD;
 use aether_mesh::{
-    Closed, Egress, Member, Multiaddr, NameServer, NetworkStatus, Node, Reachability,
+    Closed, Egress, Member, Missing, Multiaddr, NameServer, NetworkStatus, Node, Reachability,
     access::wall_now,
 };
 use aether_node_api::diagnosis::{Diagnosis, Finding};
@@ -39,6 +39,9 @@ pub struct Facts {
     pub seeds: Vec<Multiaddr>,
     /// The number of connected peers, and how many of them are relayed.
     pub peers: (usize, usize),
+    /// The number of other members.
+    pub members: usize,
+    pub missing: Missing,
     /// Listen addresses that another program is using.
     pub in_use: Vec<Multiaddr>,
     /// Lower bounds on how far each member's clock is ahead of the local one.
@@ -71,6 +74,8 @@ impl Facts {
             needs_dns: !config.dns.is_empty() || config.seeds.iter().any(is_name),
             seeds: config.seeds.clone(),
             peers: (connections.len(), relayed),
+            members: members.len(),
+            missing: node.missing().await?,
             in_use: Vec::new(),
             ahead: clock_leads(&members, wall_now().as_secs()),
             wrong_clocks: network.wrong_clocks.iter().map(|clock| clock.ahead_seconds).collect(),
@@ -91,6 +96,7 @@ fn clock_leads(members: &[Member], now: u64) -> Vec<Duration> {
 pub fn diagnose(facts: &Facts) -> Diagnosis {
     let found = [
         Some(peers(facts)),
+        split(facts),
         ports(facts),
         Some(reach(facts)),
         outward(facts),
@@ -130,15 +136,32 @@ fn peers(facts: &Facts) -> Finding {
                      are gone for good, restart the node without them"
                 }
                 false => {
-                    "check that the seed is running, is in the same mesh, and has port 4001 open; \
-                     a local firewall may allow only outbound TCP to port 443, so have the seed \
-                     listen on that port too; if the seeds are gone for good, restart the node \
-                     without them"
+                    "check that the seed is running, is in the same mesh (a closed one needs \
+                     --invite), and has port 4001 open; a local firewall may allow only outbound \
+                     TCP to port 443, so have the seed listen on that port too; if the seeds are \
+                     gone for good, restart the node without them"
                 }
             }),
         ),
         (peers, _) => info("peers", &format!("{peers} connected, {relayed} through a relay"), None),
     }
+}
+
+/// Reports the signs of a split mesh. Nodes that are down for good look the same, so this is no
+/// problem by itself.
+fn split(facts: &Facts) -> Option<Finding> {
+    const ADVICE: &str = "if they are running, the mesh has split: check the network to them, and \
+        it heals by itself; take seeds that are gone for good out of network.seeds";
+    let has_seeds = facts.needs_dns || !facts.seeds.is_empty();
+    let seed = facts.missing.seeds.first().filter(|_| has_seeds);
+    let seed = seed.map(|seed| format!("no seed is in this node's mesh, such as {seed}"));
+    let lost = facts.missing.members.len();
+    let all = lost + facts.members + 1;
+    let members = (lost > 1 && 3 * lost >= all)
+        .then(|| format!("{lost} of the {all} members of the last day are unreachable"));
+    let signs = Vec::from_iter(seed.into_iter().chain(members));
+    // A node without any peer has a finding of its own.
+    (facts.peers.0 > 0 && !signs.is_empty()).then(|| info("split", &signs.join("; "), Some(ADVICE)))
 }
 
 fn ports(facts: &Facts) -> Option<Finding> {

@@ -2,7 +2,9 @@
 
 use std::num::NonZeroU64;
 
-use aether_mesh::{CircuitLimits, Closed, Multiaddr, NetworkStatus, Node, PeerId, Preset};
+use aether_mesh::{
+    CircuitLimits, Closed, Multiaddr, NetworkStatus, Node, PeerId, Preset, Reservation,
+};
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     findings::{info, problem},
@@ -19,8 +21,12 @@ pub struct LinkFacts {
     pub(super) congestion_control: Option<String>,
     /// Each relay in use, and the number of peers that are connected only through it.
     pub(super) relays: Vec<(PeerId, CircuitLimits, usize)>,
-    /// The configured relays that haven't accepted this node.
+    /// The configured relays at which this node has no reservation.
     pub(super) missing_relays: Vec<String>,
+    /// Whether this node has a reservation at any relay.
+    pub(super) has_reservation: bool,
+    /// A relay whose reservations have expired when they arrive.
+    pub(super) relay_behind: Option<PeerId>,
     pub(super) max_upload: Option<NonZeroU64>,
     pub(super) max_download: Option<NonZeroU64>,
 }
@@ -28,12 +34,17 @@ pub struct LinkFacts {
 impl LinkFacts {
     pub(super) async fn collect(node: &Node, network: &NetworkStatus) -> Result<Self, Closed> {
         let config = node.config();
-        let limits = node.circuit_limits().await?;
+        let reservations = node.reservations().await?;
+        let with =
+            |state| reservations.iter().filter(move |(_, own)| **own == state).map(|(id, _)| *id);
+        let mut limits = node.circuit_limits().await?;
+        limits.retain(|id, _| reservations.get(id).is_none_or(|own| *own == Reservation::Held));
         let with_peers = |(relay, limits): (&PeerId, &CircuitLimits)| {
             let peers = network.connections.iter().filter(|peer| peer.relay == Some(*relay));
             (*relay, *limits, peers.count())
         };
-        let is_missing = |relay: &String| !limits.keys().any(|id| relay.ends_with(&id.to_string()));
+        let is_missing =
+            |relay: &String| !with(Reservation::Held).any(|id| relay.ends_with(&id.to_string()));
         let is_local = config.preset == Preset::Local;
         Ok(Self {
             unopened: node.unopened_addresses().to_vec(),
@@ -45,6 +56,8 @@ impl LinkFacts {
                 .map(ToString::to_string)
                 .filter(is_missing)
                 .collect(),
+            has_reservation: with(Reservation::Held).next().is_some(),
+            relay_behind: with(Reservation::ClockAhead).next(),
             max_upload: config.max_upload,
             max_download: config.max_download,
         })
@@ -60,7 +73,14 @@ impl LinkFacts {
         }));
         found.extend(self.relays.iter().map(|(id, limits, peers)| relay(id, limits, *peers)));
         // One relay is enough to be reached.
-        let kind = if self.relays.is_empty() { problem } else { info };
+        let kind = if self.has_reservation { info } else { problem };
+        found.extend(self.relay_behind.map(|id| {
+            let says = format!(
+                "this machine's clock is far ahead of that of the relay {id}, whose reservations \
+                 have expired when they arrive"
+            );
+            kind("clock", &says, Some("find the wrong clock, and sync it with NTP"))
+        }));
         found.extend(self.missing_relays.iter().map(|address| {
             let advice = "compare the address with `aether status` there; check that it runs as a \
                           relay, has its port open and isn't full; a relay of another mesh needs \

@@ -179,3 +179,23 @@ fn what_limits_transfers_is_named() {
     let missing = finding_text("relay", true, |facts| facts.links.missing_relays.push("R".into()));
     has(&missing, &["R has not accepted", "relay.any_mesh"]);
 }
+
+#[test]
+fn a_clock_that_outruns_a_relays_reservations_is_named() {
+    let relay = Some(aether_mesh::PeerId::random());
+    has(&finding_text("clock", true, |facts| facts.links.relay_behind = relay), &["ahead", "NTP"]);
+}
+
+#[test]
+fn the_signs_of_a_split_are_named() {
+    let seedless = finding_text("split", false, |facts| facts.missing.seeds = facts.seeds.clone());
+    has(&seedless, &["no seed", "203.0.113.10"]);
+    let lose = |facts: &mut Facts, count| {
+        facts.members = 7;
+        facts.missing.members = vec![aether_mesh::PeerId::random(); count];
+    };
+    has(&finding_text("split", false, |facts| lose(facts, 4)), &["4 of the 12 members"]);
+    let mut few = at_home();
+    lose(&mut few, 3);
+    assert_eq!(split(&few), None);
+}
