@@ -7,6 +7,7 @@
 //! one table.
 
 pub mod advice;
+pub mod departures;
 pub mod readers;
 
 use std::{fmt::Display, time::Duration};

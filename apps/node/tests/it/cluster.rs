@@ -343,4 +343,5 @@ async fn a_lost_copy_is_joined_again_and_one_that_was_left_is_not() {
     b.until_logged("joined the ledger coins again").await;
     until("the node to be ready", || is_ready(&b)).await;
     until_doctor_says(&b, "list the store default, but this node is no longer in it").await;
+    assert!(!stdout(&run(&b, "doctor")).contains("counts this node as a member"));
 }

@@ -283,6 +283,20 @@ async fn a_map_is_saved_and_recovered_by_its_last_node_and_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_joining_a_map_when_it_was_recovered_is_told_to_join_again() {
+    let (a, b) = Node::pair("outages-joining").await;
+    let ticket = ok(&a, "kv map create carts --shards 1");
+    ok(&b, &format!("kv map join {ticket}"));
+    let b = start(wipe(b), &a).await;
+    until_state(&a, ReplicationState::Unavailable).await;
+    failure(&run(&b, &format!("kv map join {ticket} --timeout 1s")), 4);
+    ok(&a, "kv map recover carts");
+    until_state(&b, ReplicationState::Stopped).await;
+    let advice = health(&b).await.advice.unwrap();
+    assert!(advice.starts_with("get the new ticket"), "{advice}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shards_without_any_copy_start_empty_only_by_force() {
     let (a, b) = Node::pair("outages-empty").await;
     let ticket = ok(&a, "kv map create carts --shards 2 --replicas 1");

@@ -17,7 +17,7 @@ use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
 use aether_mesh::Node;
 use aether_node_api::errors::error_chain;
-use aether_node_frame::typed;
+use aether_node_frame::{replication::departures, typed};
 use aether_registry::Archive;
 use futures::future::join_all;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -194,6 +194,7 @@ impl Groups {
             Err(FoundingError::Signed(signed)) => return Err(signed.into()),
             left => left?,
         }
+        departures::note(&self.0.node, &GROUP, entry.name()).await;
         drop(self.states().await);
         if let Ok(member) = entry.member() {
             member.shutdown().await;

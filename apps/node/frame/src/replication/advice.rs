@@ -38,10 +38,11 @@ rows! {
     /// The rows for groups, ledgers and chains.
     FOR_SIMPLEX {
         IMPORTING = "keep the founder's node running until block 0 exists";
-        ABSENT = "start these validators, or check the connection to them: {node}";
+        ABSENT = "start these validators, or check the connection to them: {node}; one that has \
+            lost its data needs `$ join TICKET`";
         SILENT = "run `aether doctor` on the other validators";
         LOST_QUORUM = "if they or their votes are lost for good, run `$ recover`";
-        LOST_VOTES = "wait a moment, or put this node's latest data folder back";
+        LOST_VOTES = "wait a moment, and run `aether doctor` on the other validators";
         LOST_DATA = "if too few validators have kept their data, run `$ recover`";
         UNADMITTED = "wait a moment, and start the followers too; if all validators were moved \
             and a follower is gone for good, run `$ admit`";

@@ -6,7 +6,7 @@
 
 mod claims;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_core::Time;
 use aether_mesh::{Incoming, Node, PeerId, Stream, identity::public_key};
@@ -15,7 +15,7 @@ use aether_node_chains::groups::GROUP;
 use aether_node_frame::{
     feature::{Feature, Features, Report, Startup},
     findings::{self, MAX_FINDINGS},
-    replication::{Replicated, Subject, advice},
+    replication::{Replicated, Subject, advice, departures},
     server::{Routes, Tag},
     settings::node::Preset,
 };
@@ -26,8 +26,8 @@ use futures::{
     stream,
 };
 use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout},
+    sync::{Notify, watch},
+    time::{Instant, timeout},
 };
 
 use self::claims::{Claims, Lost, Resource};
@@ -42,10 +42,13 @@ const MAX_NAME: usize = 255;
 const MAX_QUESTIONS: usize = 16;
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a report waits for the first answers.
+const FIRST_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) struct LostCopiesFeature {
     peers: Peers,
-    lost: watch::Receiver<Lost>,
+    /// `None` until a peer has been asked.
+    lost: watch::Receiver<Option<Lost>>,
     /// Whether anyone on the internet can be a peer. A claim has no proof, so it then isn't enough
     /// to make the node unready.
     is_public: bool,
@@ -60,8 +63,9 @@ impl LostCopiesFeature {
             node: start.node.clone(),
             features: start.features.clone(),
             raft_kinds: start.raft_kinds,
+            ask_now: Arc::default(),
         };
-        let (report, lost) = watch::channel(Lost::new());
+        let (report, lost) = watch::channel(None);
         let running = peers.clone();
         let stop = start.listeners.stop();
         start.listeners.spawn(async move {
@@ -78,7 +82,13 @@ impl LostCopiesFeature {
 
     /// Returns the lost copies, without those that the node has got since it last asked.
     async fn lost(&self) -> Lost {
-        let mut lost = self.lost.borrow().clone();
+        if self.lost.borrow().is_none() && !self.peers.node.silences().is_empty() {
+            // Otherwise a wiped node would be ready for a moment, which is enough for a script.
+            self.peers.ask_now.notify_one();
+            let _ =
+                timeout(FIRST_WAIT, self.lost.clone().wait_for(Option::is_some).map(drop)).await;
+        }
+        let mut lost = self.lost.borrow().clone().unwrap_or_default();
         if !lost.is_empty() {
             let held = self.peers.held().await;
             lost.retain(|resource, _| !held.contains(resource));
@@ -130,6 +140,7 @@ struct Peers {
     node: Node,
     features: Features,
     raft_kinds: &'static [&'static Kind],
+    ask_now: Arc<Notify>,
 }
 
 impl Peers {
@@ -143,22 +154,26 @@ impl Peers {
         self.features.report().await.replicas.iter().map(|replica| resource(&**replica)).collect()
     }
 
-    async fn ask_all(&self, report: watch::Sender<Lost>) {
+    async fn ask_all(&self, report: watch::Sender<Option<Lost>>) {
         let mut claims = Claims::default();
         #[expect(clippy::disallowed_methods, reason = "the driver owns the clock")]
         let started = Instant::now();
         let now = || Time::from_millis(0) + started.elapsed();
         loop {
-            sleep(INTERVAL).await;
+            let _ = timeout(INTERVAL, self.ask_now.notified()).await;
             let connected = self.node.silences().into_keys();
-            let writers = connected.filter(|peer| self.node.may_write(peer)).collect();
+            let writers: BTreeSet<_> = connected.filter(|peer| self.node.may_write(peer)).collect();
             let asked = claims.due(&writers, now(), MAX_QUESTIONS);
             let answers = join_all(asked.iter().map(|peer| timeout(TIMEOUT, self.ask(*peer))));
             for (peer, answer) in asked.iter().zip(answers.await) {
                 claims.on_answer(*peer, answer.ok().flatten(), now());
             }
-            let before = report.send_replace(claims.lost());
-            for (resource, peer) in report.borrow().iter() {
+            if writers.is_empty() && report.borrow().is_none() {
+                continue;
+            }
+            let lost = claims.lost();
+            let before = report.send_replace(Some(lost.clone())).unwrap_or_default();
+            for (resource, peer) in &lost {
                 if !before.contains_key(resource) {
                     tracing::warn!(%peer, kind = resource.kind, name = ?resource.name,
                         "a peer counts on a copy that this node lacks: run `aether doctor`");
@@ -173,8 +188,11 @@ impl Peers {
         let (_writer, mut reader) = stream.into_frames(MAX_FRAME);
         let claimed: Vec<Resource> = serde_json::from_slice(&reader.next().await.ok()??).ok()?;
         let held = self.held().await;
-        let is_valid = |one: &Resource| self.kind(one).is_some() && one.name.len() <= MAX_NAME;
-        let lacking = claimed.into_iter().filter(|one| is_valid(one) && !held.contains(one));
+        let is_wanted = |one: &Resource| {
+            let kind = self.kind(one).filter(|_| one.name.len() <= MAX_NAME);
+            kind.is_some_and(|kind| !departures::has_left(&self.node, kind, &one.name))
+        };
+        let lacking = claimed.into_iter().filter(|one| !held.contains(one) && is_wanted(one));
         Some(lacking.take(MAX_FINDINGS).collect())
     }
 

@@ -16,7 +16,7 @@ use aether_node_api::{
 use aether_node_frame::replication::{Stopped, Subject};
 
 use super::store::stopped_by;
-use crate::raft::{RaftApp, config::store_options};
+use crate::raft::{RaftApp, concerns, config::store_options};
 
 impl RaftApp for ShardedMap {
     const KIND: &'static Kind = &MAP;
@@ -70,7 +70,10 @@ impl RaftApp for ShardedMap {
     async fn describe(&self, subject: Subject<'_>) -> ReplicaHealth {
         match self.health().await {
             Ok(health) => health::describe(subject, self.stopped(), &health),
-            Err(error) => subject.stopped(&self.stopped().unwrap_or_else(|| stopped_by(error)).why),
+            Err(error) => {
+                let stopped = self.stopped().unwrap_or_else(|| stopped_by(error));
+                subject.report(concerns::stopped(subject, &stopped, std::iter::empty()))
+            }
         }
     }
 

@@ -143,8 +143,8 @@ pub(crate) async fn warn_of_namesakes(node: &Connected, cluster: Cluster<'_>) {
     if let Some(other) = others.first() {
         output::note(&format!(
             "warning: {other} is in another {kind} named {name}, which shares nothing with this \
-             one; to keep this one, run `{} join` there with its ticket; if that one has the data \
-             that you want, back this one up, delete it, and join with the ticket from there",
+             one; to keep this one, run `{} join` there with its ticket; only if its status \
+             shows the data that you want, back this one up, delete it, and join with its ticket",
             kind.command
         ));
     }

@@ -4,6 +4,7 @@ use aether_consensus::raft::{self, Health};
 use aether_core::PublicKey;
 use aether_mesh::identity::{peer_id, public_key};
 use aether_node_api::{problem::Problem, raft::KvMember};
+use aether_node_frame::replication::departures;
 use aether_node_frame::server::parse_peer;
 use axum::http::StatusCode;
 
@@ -93,6 +94,7 @@ impl<A: SingleGroup> Registry<A> {
                 Leave::Ask => handle.remove_member(&subject.me).await.map_err(Into::into)?,
                 Leave::Forget => A::forget(registry.node(), &name).await?,
             }
+            departures::note(registry.node(), A::KIND, &name).await;
             registry.remove(&name).await;
             Ok(())
         })

@@ -18,6 +18,7 @@ use aether_node_api::{
         kind::{Cluster, Kind, Selector},
     },
 };
+use aether_node_frame::replication::departures;
 use aether_node_frame::{
     replication::{Replicated, Subject, namesakes},
     typed,
@@ -355,6 +356,7 @@ impl<A: RaftApp> Registry<A> {
                 handle.close().await;
             }
             A::forget(registry.node(), &name).await?;
+            departures::note(registry.node(), A::KIND, &name).await;
             registry.remove(&name).await;
             Ok(())
         })

@@ -122,7 +122,9 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
                     .to_owned(),
             );
         }
-        if !config.seeds.is_empty() && status.connections.is_empty() && !serves_alone {
+        // A peer that has not identified itself may be of another mesh, and about to be dropped.
+        let has_peer = status.connections.iter().any(|peer| peer.member || !peer.agent.is_empty());
+        if !config.seeds.is_empty() && !has_peer && !serves_alone {
             let seeds = config.seeds.len();
             reasons.push(format!(
                 "not connected to any peer yet; trying {seeds} seeds (if they are gone for good, \

@@ -26,14 +26,18 @@ pub(super) type Lost = BTreeMap<Resource, PeerId>;
 
 /// What each connected peer has claimed.
 #[derive(Default)]
-pub(super) struct Claims(BTreeMap<PeerId, Peer>);
+pub(super) struct Claims {
+    peers: BTreeMap<PeerId, Peer>,
+    has_answer: bool,
+}
 
 struct Peer {
     /// When to ask it. `None` once it has claimed nothing.
     due: Option<Time>,
     retries: Backoff,
     latest: BTreeSet<Resource>,
-    /// What it has claimed twice in a row. One claim may have raced with a join or a removal.
+    /// What it has claimed twice in a row, since one claim may have raced with a join or a removal.
+    /// The first answer after this node's start counts at once.
     repeated: BTreeSet<Resource>,
 }
 
@@ -45,10 +49,10 @@ impl Claims {
         now: Time,
         most: usize,
     ) -> Vec<PeerId> {
-        self.0.retain(|id, _| connected.contains(id));
+        self.peers.retain(|id, _| connected.contains(id));
         let mut due = BTreeSet::new();
         for id in connected {
-            let peer = self.0.entry(*id).or_insert_with(|| Peer {
+            let peer = self.peers.entry(*id).or_insert_with(|| Peer {
                 due: Some(now),
                 retries: RETRIES,
                 latest: BTreeSet::new(),
@@ -61,20 +65,21 @@ impl Claims {
 
     /// Records the lacking resources that a peer has named, or that it hasn't answered.
     pub(super) fn on_answer(&mut self, id: PeerId, answer: Option<BTreeSet<Resource>>, now: Time) {
-        let Some(peer) = self.0.get_mut(&id) else { return };
+        let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(lacking) = answer else {
             peer.due = Some(now + peer.retries.next_delay());
             return;
         };
         peer.retries.reset();
         peer.due = (!lacking.is_empty()).then(|| now + RECHECK);
-        peer.repeated = &peer.latest & &lacking;
+        let is_first = !std::mem::replace(&mut self.has_answer, true);
+        peer.repeated = if is_first { lacking.clone() } else { &peer.latest & &lacking };
         peer.latest = lacking;
     }
 
     pub(super) fn lost(&self) -> Lost {
         let mut lost = Lost::new();
-        for (id, peer) in &self.0 {
+        for (id, peer) in &self.peers {
             lost.extend(peer.repeated.iter().map(|resource| (resource.clone(), *id)));
         }
         lost
@@ -90,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_counts_from_its_repetition_until_it_ends_or_its_peer_goes() {
+    fn a_first_or_repeated_claim_counts_until_it_ends_or_its_peer_goes() {
         let mut claims = Claims::default();
         let peer = PeerId::random();
         let mut now = Time::from_millis(0);
@@ -101,8 +106,9 @@ mod tests {
             claims.on_answer(peer, answer, now);
             claims.lost().len()
         });
-        assert_eq!(lost, [0, 1, 1, 0]);
+        assert_eq!(lost, [1, 1, 1, 0]);
         claims.on_answer(peer, Some(store()), now);
+        assert!(claims.lost().is_empty());
         claims.on_answer(peer, Some(store()), now);
         assert_eq!(claims.lost().len(), 1);
         claims.due(&[].into(), now, 1);
