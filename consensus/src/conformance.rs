@@ -337,7 +337,6 @@ impl Instance {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::conformance::*;
 
 #[cfg(test)]

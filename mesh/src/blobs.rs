@@ -83,5 +83,4 @@ pub(crate) use self::{
 };
 
 #[cfg(feature = "net")]
-#[doc(hidden)]
 pub use crate::earlier::blobs::*;

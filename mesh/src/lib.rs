@@ -153,5 +153,4 @@ pub use aether_core::BlobId;
 pub use libp2p::{Multiaddr, PeerId};
 
 #[cfg(feature = "net")]
-#[doc(hidden)]
 pub use crate::earlier::root::*;

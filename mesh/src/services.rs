@@ -66,5 +66,4 @@ pub use self::{
 };
 
 #[cfg(feature = "net")]
-#[doc(hidden)]
 pub use crate::earlier::services::*;

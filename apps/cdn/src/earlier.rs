@@ -3,8 +3,6 @@
 //! Each inline module has the former names of another module, which exports them. An enum is
 //! re-exported rather than aliased, because its variants can't be imported through an alias.
 
-#![doc(hidden)]
-
 use std::time::Duration;
 
 use http::{HeaderMap, header};
@@ -34,26 +32,33 @@ impl<O: Origin> Server<O> {
 pub(crate) mod root {
     #[cfg(feature = "mesh")]
     #[deprecated = "renamed to `WarmReport`"]
+    #[doc(hidden)]
     pub type Warmed = crate::WarmReport;
     #[cfg(feature = "mesh")]
     #[deprecated = "renamed to `EdgeGuard`"]
+    #[doc(hidden)]
     pub type Attending = crate::EdgeGuard;
     #[deprecated = "renamed to `UpstreamStatus`"]
+    #[doc(hidden)]
     pub type Standing = crate::UpstreamStatus;
 }
 
 pub(crate) mod rules {
+    #[doc(hidden)]
     pub use crate::rules::vary as choosing;
 }
 
 pub(crate) mod rules_ranges {
+    #[doc(hidden)]
     pub use crate::rules::ranges::RequestedRange as Wanted;
 }
 
 pub(crate) mod rules_status {
+    #[doc(hidden)]
     pub use crate::rules::status::CacheStatus as Told;
 }
 
 pub(crate) mod rules_storing {
+    #[doc(hidden)]
     pub use crate::rules::storing::Uncacheable as Unfit;
 }

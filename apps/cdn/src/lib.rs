@@ -152,5 +152,4 @@ pub use self::{
     upstreams::{UpstreamStatus, Upstreams},
 };
 
-#[doc(hidden)]
 pub use crate::earlier::root::*;

@@ -14,7 +14,6 @@ pub mod status;
 pub mod storing;
 pub mod vary;
 
-#[doc(hidden)]
 pub use crate::earlier::rules::*;
 
 /// Builds a header map for tests.

@@ -150,5 +150,4 @@ pub use self::{
     wallet::Wallet,
 };
 
-#[doc(hidden)]
 pub use crate::earlier::root::*;

@@ -178,5 +178,4 @@ impl Application for Tokens {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::tokens::*;

@@ -152,5 +152,4 @@ pub fn default_file() -> String {
     keys::default_file(KEYS)
 }
 
-#[doc(hidden)]
 pub use crate::earlier::config::*;

@@ -182,5 +182,4 @@ impl SparseProof {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::sparse::*;

@@ -246,7 +246,6 @@ pub fn presence<E>(
     Err(TreeError::Torn)
 }
 
-#[doc(hidden)]
 pub use crate::earlier::light_proto::*;
 
 #[cfg(test)]

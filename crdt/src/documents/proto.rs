@@ -36,5 +36,4 @@ pub use crate::log::proto::change::{
     Value, op,
 };
 
-#[doc(hidden)]
 pub use crate::earlier::documents_proto::*;

@@ -65,7 +65,6 @@ pub use self::{
     rebalancer::{Comparison, Progress, Rebalancer, Role},
 };
 
-#[doc(hidden)]
 pub use crate::earlier::partitioned_proto::*;
 
 #[cfg(test)]

@@ -417,7 +417,6 @@ impl Protocol for Presence {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::presence_proto::*;
 
 #[cfg(test)]

@@ -172,7 +172,6 @@ impl FromStr for Role {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::access_proto::*;
 
 #[cfg(test)]

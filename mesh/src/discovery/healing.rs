@@ -35,9 +35,10 @@ impl Healer {
         Self { interval, next, rng, members: BTreeSet::new(), farewells: BTreeSet::new() }
     }
 
-    pub(crate) fn on_listed(&mut self, peer: PeerId) {
-        self.members.insert(peer);
+    /// Returns whether the member is new in the roster.
+    pub(crate) fn on_listed(&mut self, peer: PeerId) -> bool {
         self.farewells.remove(&peer);
+        self.members.insert(peer)
     }
 
     pub(crate) fn on_left(&mut self, peer: PeerId, farewell: bool) {

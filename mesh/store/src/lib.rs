@@ -120,5 +120,4 @@ pub use store::{KeyspaceError, Options, Store};
 pub use ticket::Ticket;
 pub use writer::{CommitError, Stats, Usage, WriteError};
 
-#[doc(hidden)]
 pub use crate::earlier::root::*;

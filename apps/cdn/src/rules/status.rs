@@ -79,7 +79,6 @@ impl fmt::Display for CacheStatus {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::rules_status::*;
 
 #[cfg(test)]

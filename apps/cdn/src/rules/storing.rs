@@ -136,7 +136,6 @@ pub fn check(
     if policy.is_of_use() || is_validated { Ok(()) } else { Err(Uncacheable::Useless) }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::rules_storing::*;
 
 #[cfg(test)]

@@ -142,7 +142,6 @@ impl Compact {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::simplex_compact::*;
 
 #[cfg(test)]

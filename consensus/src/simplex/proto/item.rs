@@ -207,7 +207,6 @@ pub enum ItemError {
     Torn(#[from] WireError),
 }
 
-#[doc(hidden)]
 pub use crate::earlier::simplex_item::*;
 
 #[cfg(test)]

@@ -387,7 +387,6 @@ pub(crate) const fn kind(choice: &Choice) -> u8 {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::simplex_record::*;
 
 #[cfg(test)]

@@ -238,7 +238,6 @@ impl Checkpoints {
 #[error("this member's state diverged from the quorum's: the state machine is not deterministic")]
 pub struct Diverged;
 
-#[doc(hidden)]
 pub use crate::earlier::snapshots_checkpoints::*;
 
 #[cfg(test)]

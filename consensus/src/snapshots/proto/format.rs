@@ -202,7 +202,6 @@ fn invalid_data(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("invalid snapshot: {why}"))
 }
 
-#[doc(hidden)]
 pub use crate::earlier::snapshots_format::*;
 
 #[cfg(test)]

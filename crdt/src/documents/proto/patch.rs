@@ -184,5 +184,4 @@ fn in_text(text: &mut String, action: &PatchAction, unit: TextUnit) -> Result<()
     Ok(())
 }
 
-#[doc(hidden)]
 pub use crate::earlier::documents_patch::*;

@@ -334,5 +334,4 @@ fn is_allowed(row: &Row<'_>, kind: Kind) -> bool {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::documents_rules::*;

@@ -451,5 +451,4 @@ impl Document {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::documents_state::*;

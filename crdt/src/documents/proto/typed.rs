@@ -258,5 +258,4 @@ impl<'a, 'b> Doc<&'a mut Edit<'b>> {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::documents_typed::*;

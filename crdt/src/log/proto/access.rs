@@ -466,5 +466,4 @@ pub enum ModeError {
     Group,
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_access::*;

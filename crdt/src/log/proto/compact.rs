@@ -339,7 +339,6 @@ impl DeadRuns {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_compact::*;
 
 #[cfg(test)]

@@ -114,7 +114,6 @@ impl Entry {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_entry::*;
 
 #[cfg(test)]

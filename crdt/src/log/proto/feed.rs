@@ -266,5 +266,4 @@ impl Feed {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_feed::*;

@@ -124,7 +124,6 @@ impl CitationQueue {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_frontier::*;
 
 #[cfg(test)]

@@ -124,7 +124,6 @@ impl Rows for BTreeMap<Vec<u8>, Vec<u8>> {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_rows::*;
 
 #[cfg(test)]

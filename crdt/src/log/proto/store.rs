@@ -642,7 +642,6 @@ fn node(header: &Header) -> Node {
     Node { number: header.number(), hash: header.hash(), parent }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_store::*;
 
 #[cfg(test)]

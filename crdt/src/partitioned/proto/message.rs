@@ -402,5 +402,4 @@ fn check_len(len: usize, max: usize) -> Result<(), WireError> {
     if len > max { Err(WireError::TooLong { len, max }) } else { Ok(()) }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::partitioned_message::*;

@@ -299,5 +299,4 @@ pub enum Level {
     All,
 }
 
-#[doc(hidden)]
 pub use crate::earlier::partitioned_placement::*;

@@ -582,5 +582,4 @@ impl Protocol for Rebalancer {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::partitioned_rebalancer::*;

@@ -48,7 +48,6 @@ pub const MAX_UNACKED: usize = 256;
 /// Maximum number of unacknowledged bytes per session, unless they are a single entry.
 pub const MAX_UNACKED_BYTES: usize = 1 << 20;
 
-#[doc(hidden)]
 pub use crate::earlier::replication_sync::*;
 
 #[cfg(test)]

@@ -378,7 +378,6 @@ impl Protocol for Fetch {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::blobs_fetch::*;
 
 #[cfg(test)]

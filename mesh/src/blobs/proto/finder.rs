@@ -243,7 +243,6 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-#[doc(hidden)]
 pub use crate::earlier::blobs_finder::*;
 
 #[cfg(test)]

@@ -320,7 +320,6 @@ fn read_runs(reader: &mut Reader<'_>, max: usize) -> Result<Ranges, FrameError> 
     Ranges::from_runs(runs).ok_or(FrameError::Groups)
 }
 
-#[doc(hidden)]
 pub use crate::earlier::blobs_frame::*;
 
 #[cfg(test)]

@@ -67,8 +67,8 @@ impl Network {
             self.on_peer_address(address);
             self.dialer.add_address(peer, address.clone());
         }
-        self.healer.on_listed(peer);
-        self.add_route(peer, addresses);
+        let is_new = self.healer.on_listed(peer);
+        self.add_route(peer, addresses, is_new);
         self.on_incarnation(peer, incarnation);
         self.dial();
     }

@@ -31,9 +31,9 @@ impl Network {
         let mut lost = self.lost_members(address_book::MAX_AGE);
         lost.retain(is_missing);
         let lost = self.healer.pick(lost).map(|peer| {
-            let mut addresses = self.address_book.addresses(&peer).to_vec();
-            addresses.retain(|address| self.is_routable(address));
-            Dial::Peer(peer, addresses)
+            let known =
+                self.dialer.addresses(&peer).iter().chain(self.address_book.addresses(&peer));
+            Dial::Peer(peer, known.filter(|address| self.is_routable(address)).cloned().collect())
         });
         for dial in self.healer.pick(seeds).into_iter().chain(lost) {
             self.start_dial(&dial, PeerCondition::DisconnectedAndNotDialing);

@@ -33,17 +33,21 @@ impl Network {
         }
     }
 
-    /// Routes through a member at the addresses of its card. A connected member has told its own.
-    pub(super) fn add_route(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
-        if !self.peers.contains_key(&peer) {
-            let kad = &mut self.swarm.behaviour_mut().kad;
+    /// Routes through a member at the addresses of its card. A connected member tells its own
+    /// changes.
+    pub(super) fn add_route(&mut self, peer: PeerId, addresses: Vec<Multiaddr>, is_new: bool) {
+        let is_connected = self.peers.contains_key(&peer);
+        let kad = &mut self.swarm.behaviour_mut().kad;
+        if !is_connected {
             kad.remove_peer(&peer);
+        }
+        if is_new || !is_connected {
             for address in addresses {
                 kad.add_address(&peer, address);
             }
         }
         // The first member's card comes after its insertion.
-        if self.healer.members().len() == 1 {
+        if is_new && self.healer.members().len() == 1 {
             self.prevent_bootstrap();
         }
     }

@@ -504,7 +504,6 @@ impl Protocol for Balancer {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::services_balancer::*;
 
 #[cfg(test)]

@@ -321,7 +321,6 @@ impl Protocol for Directory {
     }
 }
 
-#[doc(hidden)]
 pub use crate::earlier::services_directory::*;
 
 #[cfg(test)]

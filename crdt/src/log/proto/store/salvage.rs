@@ -96,5 +96,4 @@ pub fn entry<B: Base>(
     Ok(payload.map(|payload| Record::Entry { header, payload }))
 }
 
-#[doc(hidden)]
 pub use crate::earlier::log_store_salvage::*;
