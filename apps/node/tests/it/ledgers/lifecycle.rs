@@ -5,7 +5,7 @@
 
 use std::{fs, path::Path};
 
-use aether_node::api::{GroupMembers, LedgerPayment};
+use aether_node::api::{GroupMembers, LedgerPayment, ReplicationState};
 use serde_json::Value;
 
 use super::{done, run};
@@ -119,6 +119,12 @@ async fn a_club_keeps_its_money_though_machines_are_lost_and_a_backup_is_brought
     drop(fs::remove_file(data(backup.path()).join("api.json")));
     club.nodes[at] = Node::start_in(backup, MESH, &["--seed", &club.seed]).await;
     done(&club.nodes[0], &["send", "coins", "ada", "10"]);
+    // It abstains for a few views. Another loss meanwhile would be two faults among four.
+    until("the restored validator to vote", || async {
+        let health = club.nodes[at].client.replication().await.unwrap();
+        health.first().is_some_and(|ledger| ledger.state == ReplicationState::Healthy)
+    })
+    .await;
     club.replace(1).await;
     done(&club.nodes[0], &["send", "coins", "ada", "10", "--from", "main"]);
 
