@@ -162,13 +162,14 @@ impl Peers {
         loop {
             let _ = timeout(INTERVAL, self.ask_now.notified()).await;
             let connected = self.node.silences().into_keys();
-            let writers: BTreeSet<_> = connected.filter(|peer| self.node.may_write(peer)).collect();
+            let is_alone = connected.len() == 0;
+            let writers = connected.filter(|peer| self.node.may_write(peer)).collect();
             let asked = claims.due(&writers, now(), MAX_QUESTIONS);
             let answers = join_all(asked.iter().map(|peer| timeout(TIMEOUT, self.ask(*peer))));
             for (peer, answer) in asked.iter().zip(answers.await) {
                 claims.on_answer(*peer, answer.ok().flatten(), now());
             }
-            if writers.is_empty() && report.borrow().is_none() {
+            if is_alone && report.borrow().is_none() {
                 continue;
             }
             let lost = claims.lost();
