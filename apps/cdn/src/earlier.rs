@@ -3,23 +3,12 @@
 //! Each inline module has the former names of another module, which exports them. An enum is
 //! re-exported rather than aliased, because its variants can't be imported through an alias.
 
+#[cfg(feature = "mesh")]
+pub(crate) mod disk;
+
 use std::time::Duration;
 
-use http::{HeaderMap, header};
-
-use crate::{
-    origin::Origin,
-    rules::{control::Control, freshness::Policy, storing::Audience},
-    server::Server,
-};
-
-/// Determines who may receive a response stored by an earlier release, if its headers say so. Those
-/// releases served one user's responses to everyone.
-pub(crate) fn audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
-    let audience = Audience::of(fields, &Control::effective(fields), policy);
-    let is_explicit = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
-    is_explicit.then_some(audience)
-}
+use crate::{origin::Origin, server::Server};
 
 impl<O: Origin> Server<O> {
     #[deprecated = "renamed to `write_timeout`"]

@@ -93,7 +93,7 @@ impl Record {
         }
         let audience = match self.audience {
             Some(audience) => audience,
-            None => earlier::audience(&fields, &self.policy)
+            None => earlier::disk::audience(&fields, &self.policy)
                 .ok_or("the response was cached by an earlier release and may be private")?,
         };
         let (bytes, name) = match self.body {
