@@ -1,11 +1,11 @@
 //! A node starts on a copy of its data folder, which holds one of each kind of replicated thing.
 
-use std::{fs, path::Path, process::Output, thread};
+use std::{fs, process::Output, thread};
 
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 
-use crate::support::{Node, data, output, stderr, stdout, until};
+use crate::support::{Node, copy_folder, data, output, stderr, stdout, until};
 
 /// The values that are written before the copy is made, after that, and on the copy.
 const BEFORE: &str = "700000001";
@@ -155,18 +155,6 @@ async fn stop(mut node: Node) -> TempDir {
     node.home
 }
 
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("there is room");
-    for entry in fs::read_dir(from).expect("it is a folder").flatten() {
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("there is room");
-        }
-    }
-}
-
 /// Returns the stopped node and its peer. The node's folder is a copy, which lacks the value
 /// `AFTER` if `is_old`.
 async fn prepare(mesh: &str, is_old: bool) -> [TempDir; 2] {
@@ -183,7 +171,7 @@ async fn prepare(mesh: &str, is_old: bool) -> [TempDir; 2] {
     let mut home = stop(node).await;
     let folder = data(home.path());
     let saved = home.path().join("copy");
-    copy(&folder, &saved);
+    copy_folder(&folder, &saved);
     if is_old {
         let node = start(home, mesh, Some(&peer)).await;
         replicate([&node, &peer], AFTER).await;

@@ -246,6 +246,19 @@ pub(crate) fn data(home: &Path) -> PathBuf {
     data_home(home).join("aether")
 }
 
+/// Copies a folder with all that is below it.
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).expect("there is room");
+    for entry in std::fs::read_dir(from).expect("it is a folder").flatten() {
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_folder(&entry.path(), &target);
+        } else {
+            std::fs::copy(entry.path(), target).expect("there is room");
+        }
+    }
+}
+
 /// Asserts that a file exists and, on Unix, that only its owner has access.
 #[track_caller]
 pub(crate) fn assert_private(path: &Path) {

@@ -3,13 +3,13 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
-use std::{fs, path::Path};
+use std::fs;
 
 use aether_node::api::{GroupMembers, LedgerPayment, ReplicationState};
 use serde_json::Value;
 
 use super::{done, run};
-use crate::support::{Node, data, failure, soon, stderr, until};
+use crate::support::{Node, copy_folder, data, failure, soon, stderr, until};
 
 const MESH: &str = "years of a club";
 
@@ -63,14 +63,6 @@ fn group(node: &Node, arguments: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }
 
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if from.is_dir() { copy(&from, &to) } else { drop(fs::copy(from, to)) }
-    }
-}
-
 /// Sums an account's opening balance and all its changes, as a spreadsheet would.
 fn csv_total(node: &Node, who: &str) -> i128 {
     let table = done(node, &["history", "coins", who, "--csv"]);
@@ -110,7 +102,7 @@ async fn a_club_keeps_its_money_though_machines_are_lost_and_a_backup_is_brought
     let (at, backup) = (club.nodes.len() - 1, tempfile::tempdir().unwrap());
     club.nodes[at].program.signal("TERM");
     club.nodes[at].program.ended().await;
-    copy(&club.nodes[at].data(), &data(backup.path()));
+    copy_folder(&club.nodes[at].data(), &data(backup.path()));
     let home = club.nodes.remove(at).home;
     club.nodes.push(Node::start_in(home, MESH, &["--seed", &club.seed]).await);
     done(&club.nodes[0], &["send", "coins", "ada", "10"]);
