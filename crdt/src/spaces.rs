@@ -8,7 +8,7 @@ mod partitioned;
 use std::sync::Arc;
 
 use aether_core::{Domain, SecretKey};
-use aether_mesh::Node;
+use aether_mesh::{Node, identity::public_key};
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::{
@@ -146,10 +146,12 @@ impl Spaces {
     async fn join_with(&self, ticket: &Ticket, is_map: bool) -> Result<Space, OpenError> {
         ticket.check_mesh(&self.driver.node.config().genesis)?;
         self.driver.node.dial_all(ticket.seeds().to_vec()).await.map_err(|_| OpenError::Closed)?;
-        if let Some(peer) = ticket.issuer() {
-            self.requests().send(Request::Issuer { peer }).await.map_err(|_| OpenError::Closed)?;
+        let space = self.open_with(ticket.genesis().clone(), is_map).await?;
+        if ticket.genesis().mode() != Mode::Open {
+            // The issuer may have a grant for this node that no other replica has yet.
+            space.seek(ticket.issuer().iter().filter_map(public_key).collect()).await;
         }
-        self.open_with(ticket.genesis().clone(), is_map).await
+        Ok(space)
     }
 
     /// Closes a space until it is [reopened](Self::open_again) or joined, even across restarts. Its

@@ -9,6 +9,7 @@ use crate::{
     access, blobs,
     common::proto::budget,
     membership::proto as roster,
+    overlay::proto as planner,
     pubsub::proto::{inbox, outbox},
     services,
 };
@@ -110,7 +111,7 @@ impl RelayConfig {
 
 impl Default for RelayConfig {
     /// A relay carries long-lived connections, not just hole punching, so these exceed libp2p's
-    /// defaults. All members probe each other, so three sites of ten nodes need 300 circuits.
+    /// defaults. Three sites of ten nodes that all share spaces need up to 300 circuits.
     fn default() -> Self {
         Self {
             any_mesh: false,
@@ -131,7 +132,9 @@ pub struct Limits {
     pub max_connections_per_peer: u32,
     /// Maximum connections still in their handshake, per direction.
     pub max_pending: u32,
-    /// Number of connected peers that the dialer aims for; more may connect inbound.
+    /// The most other members to which a node connects all at once, if that is more than 16. In a
+    /// larger mesh it has about three quarters as many neighbours, and further ones for its topics
+    /// and spaces.
     pub target_peers: usize,
     /// Limit on the process's resident memory, in bytes. Above it, no connection is dialed or
     /// accepted. The memory of existing connections is bounded per connection and protocol,
@@ -306,6 +309,19 @@ impl Config {
             link_versions: vec![1],
             #[cfg(feature = "bench")]
             is_plain: false,
+        }
+    }
+
+    /// Returns the planner's settings.
+    pub(crate) fn planner(&self) -> planner::Config {
+        // A dial on one machine fails at once, and costs next to nothing.
+        let unless_local =
+            |seconds| Duration::from_secs(if self.preset == Preset::Local { 5 } else { seconds });
+        planner::Config {
+            target: self.limits.target_peers,
+            max_peers: self.limits.max_kept_peers(),
+            max_backoff: unless_local(60),
+            heal_interval: unless_local(30),
         }
     }
 

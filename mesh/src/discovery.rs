@@ -1,14 +1,11 @@
-//! Peer discovery: many sources, one dialer.
+//! Peer discovery: the sources of addresses.
 //!
 //! The sources are seed addresses, mDNS, Kademlia, DNS, rendezvous, the addresses that members
-//! advertise, and the persisted address book. They run concurrently and only supply candidate
-//! addresses. The [`dialer`](dialer::Dialer) decides which peers to dial and when, until it has
-//! enough. The [`healer`](healing::Healer) also dials the few that may be beyond a split.
+//! advertise, and the persisted address book. They run concurrently and only supply addresses. The
+//! [planner](crate::overlay::proto) decides which peers to dial, and when.
 
 pub(crate) mod address_book;
-pub(crate) mod dialer;
 pub(crate) mod dns;
-pub(crate) mod healing;
 pub(crate) mod inbound;
 pub(crate) mod mdns;
 pub(crate) mod nat;

@@ -3,6 +3,8 @@
 //! Features send [`Command`]s and define the events that they receive. The network driver knows
 //! every feature, and no feature imports it.
 
+use std::sync::Arc;
+
 use aether_core::{MeshId, PublicKey, SecretKey};
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -20,7 +22,7 @@ use crate::{
             gossip::{TopicId, Verdict},
         },
     },
-    streams,
+    overlay, streams,
 };
 
 /// A command to the network driver.
@@ -28,6 +30,8 @@ use crate::{
 pub(crate) enum Command {
     Join {
         topic: TopicId,
+        /// Whether every node joins it, so that any neighbour will do.
+        is_everyones: bool,
     },
     Leave {
         topic: TopicId,
@@ -52,8 +56,8 @@ pub(crate) enum Command {
         to: PublicKey,
         frame: Vec<u8>,
     },
-    /// Sends an encoded ping or ack of the roster, as cheaply as the peer allows.
-    Ping {
+    /// Sends one as cheaply as the peer allows. A shutdown doesn't wait for it.
+    Post {
         to: PublicKey,
         frame: Vec<u8>,
     },
@@ -66,18 +70,11 @@ pub(crate) enum Command {
         peer: PublicKey,
         ahead: i64,
     },
-    /// Reports a member's signed description of itself, which may already be known.
-    Card {
-        peer: PublicKey,
-        incarnation: u64,
-        addresses: Vec<String>,
-        /// Whether the member claims to be an admin node.
-        admits: bool,
-    },
-    /// A member was removed from the roster.
-    Left {
-        peer: PublicKey,
-        farewell: bool,
+    /// Reports changes of the roster. Nobody is dialed before the last is known.
+    Roster(Vec<RosterChange>),
+    /// Adds a layer that has interests.
+    Interests {
+        reply: oneshot::Sender<overlay::Interests>,
     },
     Dial {
         addresses: Vec<Multiaddr>,
@@ -110,6 +107,29 @@ pub(crate) enum Command {
     },
     Shutdown {
         reply: oneshot::Sender<()>,
+    },
+}
+
+/// A change of the roster.
+#[derive(Debug)]
+pub(crate) enum RosterChange {
+    /// A member's signed description of itself.
+    Card {
+        peer: PublicKey,
+        incarnation: u64,
+        addresses: Vec<String>,
+        /// Whether the member claims to be an admin node.
+        admits: bool,
+        /// Whether it runs a release that connects to every member.
+        is_earlier: bool,
+    },
+    Tags {
+        peer: PublicKey,
+        tags: Arc<[u32]>,
+    },
+    Left {
+        peer: PublicKey,
+        farewell: bool,
     },
 }
 

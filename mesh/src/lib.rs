@@ -65,7 +65,8 @@
 //! | `metrics` | the metrics registry |
 //! | `requests` | counts and durations of requests, by a bounded label |
 //! | `traces` | trace contexts, spans, and the sink that records them |
-//! | `discovery` | address sources, the dialer, NAT detection and relay selection |
+//! | `overlay` | the planner, which decides whom to dial and which connections to close |
+//! | `discovery` | address sources, NAT detection and relay selection |
 //! | `streams` | named byte streams, and frames on them |
 //! | `driver` | the commands that features send to the network |
 //! | `access` | closed meshes: admission, renewal and revocation |
@@ -85,6 +86,8 @@ mod common;
 mod earlier;
 mod link;
 mod membership;
+#[doc(hidden)]
+pub mod overlay;
 pub mod proto;
 mod pubsub;
 pub mod services;

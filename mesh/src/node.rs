@@ -38,6 +38,7 @@ use crate::{
     membership::{self, Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
     net::{CircuitLimits, Missing, NetworkStatus, Query},
+    overlay::Interests,
     pubsub::{self, LargeMessages, MAX_TOPIC_NAME, OWN_TOPICS, Topic, TopicError},
     services::{self, Announced, Client, ServeError, Service, ServiceHandle},
     streams::{self, AcceptError, Incoming, OpenError, Stream, Traffic},
@@ -262,6 +263,12 @@ impl Node {
     /// Returns the other members that this node considers alive.
     pub async fn members(&self) -> Result<Vec<Member>, Closed> {
         request(&self.inner.members, |reply| membership::Request::List { reply }).await
+    }
+
+    /// Returns a new set of interests, by which a layer above the mesh gets its connections.
+    #[doc(hidden)]
+    pub async fn interests(&self) -> Result<Interests, Closed> {
+        request(&self.inner.network, |reply| Command::Interests { reply }).await
     }
 
     /// Subscribes to future membership changes.

@@ -17,7 +17,7 @@ mod topic;
 pub(crate) use self::{
     internal::join_internal,
     large::{LargeMessages, remove_leftovers},
-    task::{Config, Outcome, Request, TopicBacklog, TopicsDriver, TopicsEvent},
+    task::{CARRY_LEASE, Config, Outcome, Request, TopicBacklog, TopicsDriver, TopicsEvent},
     topic::OWN_TOPICS,
 };
 #[cfg(feature = "net")]

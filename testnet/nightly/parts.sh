@@ -27,7 +27,8 @@ part_seeds() {
     local count
     count=$(setting AETHER_SEEDS 20000 60)
     local seeds=AETHER_SEEDS=$count sim=(--profile "$(size soak test)" --workspace --test sim)
-    full mesh "$seeds" soak -p aether-mesh --test sim -- --skip=years
+    full mesh "$seeds" soak -p aether-mesh --test sim -- --skip={years,at_scale}
+    full scale soak -p aether-mesh --test sim -- at_scale
     full crdt "$seeds" soak -p aether-crdt --test sim --
     full consensus "$seeds" soak -p aether-mesh-consensus --test sim --
     full queue "$seeds" soak -p aether-queue --lib -- random_histories_keep
@@ -37,7 +38,8 @@ part_seeds() {
     brief consensus "$seeds" tests "${sim[@]}" -- a_group_agrees_though_some_lie
     # The fixed seeds count towards the seconds, so only few of them run. The new ones come from the
     # clock, and a failure prints the command that replays it.
-    long new AETHER_SECONDS="$(size 60 25)" FULL_SIZE=0 tests "${sim[@]}" -- --show-output
+    long new AETHER_SECONDS="$(size 60 25)" FULL_SIZE=0 tests "${sim[@]}" -- --show-output \
+        --skip=at_scale
     check years AETHER_SEEDS=$((count / 20 + 1)) tests "${sim[@]}" --test it -- years::
 }
 
@@ -55,7 +57,7 @@ part_model() {
     full states tests --workspace --test model --
     brief states tests --workspace --test model -- somebody_restarts
     long ignored tests --workspace --tests -- --ignored \
-        --skip={networks::,two_views_of_which_a_liar,somebody_restarts,each_role_may_do}
+        --skip={networks::,two_views_of_which_a_liar,somebody_restarts,each_role_may_do,at_scale}
 }
 
 part_values() {
@@ -224,5 +226,6 @@ part_bench() {
     check rates bench all --floors --json "$logs/bench.json"
     check dashboard bench dashboard --floors
     check distance bench distance --floors
+    check mesh bench mesh
     check program bench_packaged
 }

@@ -35,7 +35,11 @@ use aether_core::{PublicKey, backoff::Backoff};
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
 use aether_task::JoinSet;
-use futures::future::{BoxFuture, join_all};
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, join_all, ready},
+    stream,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     time::{Instant, timeout},
@@ -45,7 +49,12 @@ use tracing::Instrument as _;
 
 pub(super) use self::{peers::Peers, slow_frames::SlowFrames};
 use super::redial::reconnected;
-use crate::{env::now, simplex::proto::message::MAX_MESSAGE, storage::short_id};
+use crate::{
+    env::now,
+    recovery::survey::{MAX_AT_ONCE, known_peers},
+    simplex::proto::message::MAX_MESSAGE,
+    storage::short_id,
+};
 
 /// The first byte of a frame with a message.
 pub(super) const MESSAGE: u8 = 0;
@@ -77,7 +86,7 @@ const MAX_INBOUND: usize = 2 * MAX_FRAME;
 const MAX_UNPREPARED: usize = 64;
 /// The maximum number of nodes probed for membership per round.
 const MAX_PROBES: usize = 16;
-/// The time that a connected node has to answer a search for members.
+/// The time that a node has to answer a search for members.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The initial and maximum reconnection delay.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
@@ -288,34 +297,37 @@ impl Dialer {
         Some(self.peer)
     }
 
-    /// Links to the connected nodes outside the validator set that have the group open. They may be
+    /// Links to the mesh's nodes outside the validator set that have the group open. They may be
     /// the validators of a later epoch, which have no reason to dial this node.
     async fn search(self) -> Option<PeerId> {
-        let mut others = self.connected().await?;
+        let mut others = self.known().await?;
         others.extend(&self.targets.borrow().remembered);
         for validator in self.targets.borrow().validators.iter() {
             others.remove(&peer_id(&validator.key));
         }
         let open = |peer| timeout(SEARCH_TIMEOUT, self.node.open_stream(peer, &self.name));
-        let opened = join_all(others.into_iter().map(open)).await;
-        let streams: Vec<Stream> =
-            opened.into_iter().flatten().flatten().take(MAX_PROBES).collect();
+        let opened = stream::iter(others).map(open).buffer_unordered(MAX_AT_ONCE);
+        let opened = opened.filter_map(|stream| ready(stream.ok().and_then(Result::ok)));
+        let streams: Vec<Stream> = opened.take(MAX_PROBES).collect().await;
         let found = streams.iter().map(Stream::peer).collect();
         self.inbound.events.send(Event::Searched(found)).await.ok()?;
         join_all(streams.into_iter().map(|stream| run_link(stream, 0, self.inbound.clone()))).await;
         None
     }
 
-    /// Returns the connected nodes. A node that has just started gets a moment to reach a seed.
-    async fn connected(&self) -> Option<BTreeSet<PeerId>> {
+    /// Returns the mesh's other nodes. A node that has just started gets a moment to reach a seed,
+    /// and to learn the roster from it.
+    async fn known(&self) -> Option<BTreeSet<PeerId>> {
         let deadline = now() + SEARCH_TIMEOUT;
-        loop {
-            let connections = self.node.status().await.ok()?.connections;
-            if !connections.is_empty() || self.node.config().seeds.is_empty() || now() >= deadline {
-                return Some(connections.iter().map(|open| open.peer).collect());
-            }
+        let mut known = known_peers(&self.node).await;
+        while !self.node.config().seeds.is_empty() && now() < deadline {
             tokio::time::sleep(MIN_BACKOFF).await;
+            let before = std::mem::replace(&mut known, known_peers(&self.node).await);
+            if before == known && !self.node.members().await.ok()?.is_empty() {
+                break;
+            }
         }
+        Some(known)
     }
 
     /// Probes the mesh's live nodes, a few at a time, whenever there is no link.

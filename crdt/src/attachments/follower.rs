@@ -103,6 +103,7 @@ async fn keep_fetching(files: &Files) {
 /// Returns once no file is wanted.
 async fn fetch_all(files: &Files) {
     let mut backoff = Backoff::new(FIRST_RETRY, MAX_RETRY);
+    let mut partners = 2;
     loop {
         let delay = backoff.next_delay();
         let peers = files.members().peers().await;
@@ -116,6 +117,9 @@ async fn fetch_all(files: &Files) {
         sleep(MIN_PAUSE).await;
         if failures.count == 0 {
             return;
+        }
+        if !failures.is_local() {
+            files.members().seek_more(&mut partners).await;
         }
         let interval = (delay / 8).clamp(FIRST_RETRY / 2, MAX_PAUSE);
         let freed = failures.is_local().then_some(freed);

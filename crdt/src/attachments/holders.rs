@@ -86,10 +86,12 @@ impl Files {
     pub(super) async fn find(&self, file: &Attachment, limit: Duration) -> Result<Option<PeerId>> {
         let search = async {
             let mut backoff = BACKOFF;
+            let mut partners = 4;
             while self.holding(file) == Holding::Missing {
                 if let Some(peer) = self.holder(file).await {
                     return Some(peer);
                 }
+                self.members().seek_more(&mut partners).await;
                 sleep(backoff.next_delay()).await;
             }
             None
@@ -113,6 +115,7 @@ impl Files {
         let own = self.blocking(Self::own).await?.into_iter();
         let mut waiting: BTreeMap<_, _> = own.map(|file| (file, BTreeSet::new())).collect();
         let mut backoff = BACKOFF;
+        let mut partners = nodes;
         loop {
             let files: Vec<(BlobId, u64)> = waiting.keys().copied().collect();
             for some in files.chunks(MAX_ASKED) {
@@ -129,6 +132,7 @@ impl Files {
             if !self.members().has_role().await {
                 return Err(WriteFailed::Refused(WriteError::NotGranted).into());
             }
+            self.members().seek_more(&mut partners).await;
             sleep(backoff.next_delay()).await;
             let still_named = move |files: &Self| {
                 let mut named = BTreeMap::new();

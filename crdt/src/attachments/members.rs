@@ -43,6 +43,17 @@ impl Members {
         }
     }
 
+    /// Links to twice as many replicas as `partners`, since those at hand haven't sufficed.
+    pub(super) async fn seek_more(&self, partners: &mut usize) {
+        *partners = partners.saturating_mul(2);
+        if let Some(driver) = self.driver.upgrade() {
+            let request =
+                Request::Seek { space: self.space, partners: *partners, named: Vec::new() };
+            // If the driver has stopped, so will the caller.
+            let _ = driver.send(request).await;
+        }
+    }
+
     /// Whether a peer that knows the space's id may read it.
     pub(super) async fn may_read(&self, peer: PeerId) -> bool {
         let Some(member) = identity::public_key(&peer) else { return false };

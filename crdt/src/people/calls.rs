@@ -14,7 +14,7 @@ use super::{
     handle::People,
     proto::{MAX_MESSAGE, Profile, Reply, Request},
 };
-use crate::replication::{self, OpenError};
+use crate::replication::OpenError;
 
 /// The name of the streams.
 pub(super) const STREAM: &str = "people/1";
@@ -96,9 +96,6 @@ impl People {
         match self.call(node, &Request::Exchange(self.shown_to(profile, node))).await {
             Ok(Reply::Profile(theirs)) => {
                 self.state().refusing.remove(&pair);
-                // In a large mesh, this makes spaces look for the node first.
-                let lead = replication::Request::Issuer { peer: peer_id(&node) };
-                self.driver.requests.send(lead).await.map_err(|_| OpenError::Closed)?;
                 self.merge_from(node, *theirs).await.map(drop)
             }
             Err(error @ PeopleError::Unreachable(_)) => Err(error),

@@ -17,6 +17,7 @@ const MAX_POLLS: u32 = 36_000;
 impl Space {
     /// Waits until this replica has what these peers have, and returns those for which it does.
     pub(super) async fn catch_up(&self, peers: &[PublicKey]) -> Vec<PublicKey> {
+        self.seek(peers.to_vec()).await;
         let synced = join_all(peers.iter().map(|peer| self.catch_up_with(*peer))).await;
         self.unlocked().await;
         peers.iter().zip(synced).filter_map(|(peer, done)| done.map(|()| *peer)).collect()

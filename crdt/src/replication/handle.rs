@@ -67,16 +67,19 @@ impl DriverHandle {
             let (store, key) = (node.store().clone(), node.secret_key().clone());
             let (started, opened) = oneshot::channel();
             let own = beside.clone();
+            let interests = beside.interests().await.map_err(|_| StartError::Closed)?;
+            let partners = interests.partners();
             let span =
                 tracing::info_span!(parent: None, "node", peer = %node.id(), driver = "spaces");
             let links_span = span.clone();
             let run = move || {
                 let _entered = span.enter();
-                let driver = match Driver::open(store, key, faults) {
+                let mut driver = match Driver::open(store, key, faults) {
                     Ok(driver) => driver,
                     // The caller may be gone.
                     Err(error) => return drop(started.send(Err(error))),
                 };
+                driver.interests = Some(interests);
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 match runtime {
                     Ok(runtime) => {
@@ -89,7 +92,7 @@ impl DriverHandle {
             let thread = thread::Builder::new().name("aether-spaces".to_owned()).spawn(run);
             thread.map_err(StartError::Thread)?;
             let changed = opened.await.map_err(|_| StartError::Closed)??;
-            let links = Links::new(beside, events);
+            let links = Links::new(beside, partners, events);
             let runtime = node.runtime().clone();
             // The links task ends with the driver, and the driver ends when this handle is dropped.
             runtime.spawn_task(links.run(incoming, fault_rx).instrument(links_span));

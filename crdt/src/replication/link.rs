@@ -28,14 +28,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aether_core::{Domain, PublicKey};
 use aether_mesh::{Clock, PeerId, Stream};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_util::bytes::Bytes;
 
 use super::{
     deflate::{Deflater, inflate},
     outbox::MAX_UNSENT,
     proto::{
-        neighbours::Survey,
         offers::{Tag, TagPrefix},
         sync::MAX_MESSAGE,
     },
@@ -128,7 +127,6 @@ pub(crate) enum Event {
     Up { peer: PeerId, number: u64, frames: mpsc::Sender<Frame> },
     Frame { peer: PeerId, number: u64, frame: Frame },
     Down { peer: PeerId, number: u64 },
-    Survey(oneshot::Sender<Survey<PeerId>>),
 }
 
 /// Forwards frames both ways until the driver drops its sender or the peer disconnects.

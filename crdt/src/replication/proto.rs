@@ -5,8 +5,6 @@ pub(crate) mod lineage;
 #[cfg(any(feature = "net", test))]
 pub(crate) mod listeners;
 #[cfg(feature = "net")]
-pub(crate) mod neighbours;
-#[cfg(feature = "net")]
 pub(crate) mod offers;
 pub(crate) mod partition;
 pub mod replica;

@@ -6,7 +6,6 @@ use std::{
 };
 
 use aether_core::{PublicKey, Time};
-use aether_mesh::PeerId;
 use tokio::sync::{oneshot, watch};
 
 use super::{
@@ -124,9 +123,11 @@ pub(crate) enum Request {
         nodes: usize,
         reply: oneshot::Sender<Result<(), SyncError>>,
     },
-    /// Names the node that made a ticket, so that it is linked first.
-    Issuer {
-        peer: PeerId,
+    /// Links to this many replicas of a large space, and to the named ones, for a minute.
+    Seek {
+        space: SpaceId,
+        partners: usize,
+        named: Vec<PublicKey>,
     },
     /// Imports archive records, in order.
     Offer {

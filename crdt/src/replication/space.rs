@@ -210,6 +210,11 @@ impl Space {
         answer.await.ok()
     }
 
+    /// Links to these replicas for a minute, even if they aren't neighbours in a large space.
+    pub(crate) async fn seek(&self, named: Vec<aether_core::PublicKey>) {
+        self.notify(Request::Seek { space: self.id(), partners: 0, named }).await;
+    }
+
     /// Runs `visit` on the replica. Returns `None` if the space isn't open.
     pub(crate) async fn visit<T: Send + 'static>(
         &self,

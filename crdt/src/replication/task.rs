@@ -9,6 +9,7 @@ mod dispatch;
 mod documents;
 mod eraser;
 mod import;
+mod interests;
 mod limits;
 mod list;
 mod opening;
@@ -19,7 +20,6 @@ mod removal;
 mod repair;
 mod saved_tips;
 mod standing;
-mod survey;
 mod warnings;
 
 use std::{
@@ -30,7 +30,7 @@ use std::{
 };
 
 use aether_core::{Protocol as _, PublicKey, SecretKey, Time};
-use aether_mesh::{Clock, PeerId};
+use aether_mesh::{Clock, PeerId, overlay::Interests};
 use aether_store::{Batch, CommitError, Durability, Store, Ticket};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
@@ -41,7 +41,6 @@ use self::{
     peers::Link,
     removal::{PendingRemoval, SpaceRemovals},
     standing::Observers,
-    survey::Leads,
 };
 pub use self::{
     opening::StartError,
@@ -108,6 +107,7 @@ struct OpenSpace {
     /// Additional state, if the space is a map's partition.
     part: Option<partitions::PartitionState>,
     presence: Option<presence::Listening>,
+    search: interests::Search,
 }
 
 /// The changes of one commit, in flight or still being batched.
@@ -138,7 +138,8 @@ pub(crate) struct Driver {
     /// When links to older peers were last replaced because their offers were ambiguous.
     relinked: BTreeMap<PeerId, Time>,
     congested: Congested,
-    leads: Leads,
+    /// Without a mesh, as in some tests, there are none.
+    pub(super) interests: Option<Interests>,
     observers: Observers,
     pending: Commit,
     /// Number of edits waiting to be drafted, in all spaces.
@@ -173,6 +174,7 @@ impl Driver {
     ) {
         let mut stopping = pin!(stopping);
         let mut is_open = true;
+        self.spaces.keys().for_each(|space| self.update_interest(*space));
         // Resume deletions left over from the previous run.
         let mut retry_at = self.commit();
         while is_open || self.is_busy() {

@@ -1,7 +1,5 @@
 //! Roles, problems and waiting for peers, on real nodes.
 
-use std::time::Duration;
-
 use aether_crdt::{Mode, ProblemKind, Role, Spaces, StandingWatch, SyncError, document::ObjId};
 use aether_mesh::{Node, Preset};
 use aether_wait::soon;
@@ -64,7 +62,7 @@ async fn a_member_watches_its_role_and_waits_for_its_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: 24 nodes visit each other"]
+#[ignore = "long: 24 nodes need all cores"]
 async fn pairs_sync_in_a_mesh_with_more_members_than_connections() {
     let mut nodes: Vec<Node> = Vec::new();
     for _ in 0..24 {
@@ -88,16 +86,7 @@ async fn pairs_sync_in_a_mesh_with_more_members_than_connections() {
         shared.push(space);
     }
     for (space, node) in shared.iter().zip(&nodes) {
-        // A node visits the others in turn, which can take minutes.
-        let synced = tokio::time::timeout(Duration::from_secs(300), space.synced()).await;
-        assert_eq!(synced, Ok(Ok(())), "{}", node.id());
-    }
-    for node in &nodes {
-        let metrics = node.metrics().encode();
-        let counts = metrics
-            .lines()
-            .filter(|line| line.starts_with("libp2p_swarm_connections_established_total"))
-            .map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap());
-        println!("{} has had {} connections", node.id(), counts.sum::<u64>());
+        let synced = soon("the other of the pair", space.synced()).await;
+        assert_eq!(synced, Ok(()), "{}", node.id());
     }
 }

@@ -153,6 +153,8 @@ impl Subject for SpaceSim {
         let keys = Keys { own: key, owner: is_owners.then(owner) };
         let replica = Replica::open(Config::default(), genesis, keys, boot.seed, rows, own);
         let replica = replica.expect("rows in memory are read");
+        // Some runs of a node behave like the release that sends without being asked.
+        let replica = if boot.seed[0] < 48 { replica } else { replica.asking() };
         Mixed::Honest(Box::new(Host::new(replica, public, at.now, Self::wall(at))))
     }
 

@@ -100,7 +100,8 @@ impl MapSim {
         });
         let rows: Rows = disk.into_iter().filter(|(key, _)| *key != OWN).collect();
         let (genesis, public) = (place.genesis(&self.genesis), key.public());
-        let replica = Replica::open(Config::default(), genesis, key.into(), seed, rows, own);
+        let replica = Replica::open(Config::default(), genesis, key.into(), seed, rows, own)
+            .map(Replica::asking);
         let replica = replica.expect("rows in memory are read");
         Host::new(replica, public, at.now, Self::wall(at))
     }

@@ -41,6 +41,8 @@ mod mesh_id;
 mod protocol;
 #[cfg(test)]
 mod released;
+#[doc(hidden)]
+pub mod ring;
 pub mod wire;
 
 pub use blob_id::BlobId;

@@ -182,7 +182,7 @@ impl NetworkBehaviour for MeshMdns {
         loop {
             let event = std::task::ready!(self.inner.poll(cx));
             if let ToSwarm::GenerateEvent(event) = event {
-                // Expiry is ignored: the dialer evicts addresses by its own rules.
+                // Expiry is ignored: the planner evicts addresses by its own rules.
                 let mdns::Event::Discovered(found) = event else { continue };
                 let ours = found
                     .into_iter()

@@ -100,6 +100,24 @@ impl Relays {
         found.filter_map(|relay| relay.listener).collect()
     }
 
+    /// Returns the relays that this node listens through.
+    pub(crate) fn in_use(&self) -> impl Iterator<Item = PeerId> {
+        let listening = self.known.iter().filter(|(_, relay)| relay.listener.is_some());
+        listening.filter_map(|(key, _)| key.as_ref().ok().copied())
+    }
+
+    /// Whether a node without a public address should look for more relays.
+    pub(crate) fn are_too_few(&self) -> bool {
+        let held = self.known.values().filter(|relay| relay.reservation == Reservation::Held);
+        held.count() < MAX_DISCOVERED
+    }
+
+    /// Returns the connected relays that have refused this node.
+    pub(crate) fn refusing(&self) -> impl Iterator<Item = PeerId> {
+        let failed = self.known.iter().filter(|(_, relay)| relay.failures > 0);
+        failed.filter_map(|(key, _)| key.as_ref().ok().copied())
+    }
+
     /// Returns the reservations at the configured relays, and at the others that were asked.
     pub(crate) fn reservations(&self) -> BTreeMap<PeerId, Reservation> {
         let is_wanted = |relay: &Relay| {

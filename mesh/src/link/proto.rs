@@ -13,6 +13,8 @@
 //! | 4 | services | see [`directory::Message`] |
 //! | 5 | access | see [`access::Message`] |
 //! | 6 | blobs | see [`QueryReply`] |
+//! | 7 | exchange | a digest of the roster, a request for cards, or news with tags |
+//! | 8 | carry | a topic's id, which the receiver is asked to join for a minute |
 //! | 23 | [`PROBE`] | none: this kind is never assigned |
 
 use aether_core::{
@@ -175,13 +177,7 @@ impl Frame {
 
     /// Decodes a frame. The transport has already bounded the input by [`MAX_FRAME`].
     pub fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
-        let mut decoder = minicbor::Decoder::new(bytes);
-        let length = decoder.array().map_err(|_| WireError::Cbor)?;
-        if length != Some(2) {
-            return Err(WireError::Cbor.into());
-        }
-        let kind = decoder.u64().map_err(|_| WireError::Cbor)?;
-        let body = &bytes[decoder.position()..];
+        let (kind, body) = frame_kind::split(bytes)?;
         let frame = match kind {
             frame_kind::TIPS => Self::Tips(from_cbor::<TipsBody>(body)?.into()),
             frame_kind::WANT => Self::Want(from_cbor::<WantBody>(body)?.into()),

@@ -1,4 +1,4 @@
-//! The link's stream, which stays open, for the frames that never stop: pings and their acks.
+//! The link's stream, which stays open, for the frames that never stop: the roster's, and tips.
 //!
 //! A substream for each frame costs about six packets, and a frame on this stream costs one. Each
 //! end of a connection opens one `/aether/<mesh>/link-stream/1` when it first needs it, and sends

@@ -26,9 +26,11 @@ pub struct Member {
     /// Start time by the member's own clock, in milliseconds since the Unix epoch.
     #[serde(default)]
     pub started: u64,
-    /// Smoothed round-trip time of our probes, once the member has been probed.
+    /// Smoothed round-trip time of our probes, once the member has been probed. In a large mesh, a
+    /// node probes only the members that it is connected to.
     pub latency: Option<Duration>,
-    /// Time since the member was last seen.
+    /// Time since this node last heard from the member, or got a new card of it. In a large mesh,
+    /// that may be days ago for a healthy member that only other nodes are connected to.
     pub last_seen: Duration,
     /// Whether our probes of the member are currently failing.
     pub suspect: bool,

@@ -7,38 +7,44 @@
 //! 1. **Cards.** A member is described by its self-signed *card*: its addresses, agent and roles. A
 //!    later card, by (incarnation, revision), replaces an earlier one. So no node can forge
 //!    another's profile or addresses.
-//! 2. **Probes.** Members are pinged in shuffled round-robin order, one every `probe_interval`. If
-//!    no ack arrives within `probe_timeout`, `indirect` other members are asked to ping the target.
+//! 2. **Probes.** A member is pinged every `probe_interval`. If no ack arrives within
+//!    `probe_timeout`, `indirect` other members are asked to ping it. In a small mesh, all members
+//!    take turns in a shuffled order. In a [large one](Roster::with_max_connected), a node pings the
+//!    connected member that has been silent for the longest time, and those that it has [failed to
+//!    dial](Roster::on_unreachable).
 //! 3. **Suspicion.** A member that answered none of our probes is suspected, and the suspicion is
-//!    gossiped. The suspect refutes it with a card of a higher revision. Other nodes that receive
-//!    the suspicion soon probe the member themselves, but don't act on the report alone. Every
-//!    `probe_interval` one suspect is probed again, in addition to the regular probe.
-//! 4. **Death.** A member is removed once it has failed our own probes for `suspicion` probe
-//!    intervals. That timeout is scaled by the logarithm of the member count, and by our worst
-//!    local health during the suspicion. A tombstone with the member's last (incarnation, revision)
-//!    keeps old gossip from reviving it. If a removed member sends a message, we reply with a
-//!    suspicion, which it refutes with a higher revision. An unknown sender is also sent a
-//!    suspicion, and replies with its card.
+//!    news. The suspect refutes it with a card of a higher revision. No node acts on the report
+//!    alone: one that is connected to the suspect probes it at once, and any other does if no
+//!    refutation has arrived by the end of the suspicion timeout. Every `probe_interval` one
+//!    suspect is probed again, in addition to the regular probe.
+//! 4. **Death.** A member is removed once it has failed our own probe, and has been suspected for
+//!    `suspicion` probe intervals. That timeout is up to three times as long with more members, and
+//!    is scaled by our worst local health during the suspicion. A tombstone with the member's last
+//!    (incarnation, revision) keeps old gossip from reviving it. Whoever sends that card, or is
+//!    that member, is sent a suspicion, so that the member refutes it if it is alive. An unknown
+//!    sender is also sent a suspicion, and replies with its card.
 //! 5. **Local health** (Lifeguard): our timeouts grow, up to ninefold, when a timer fires late or a
 //!    probe fails while nothing at all is received. A successful probe shortens them. After a late
 //!    timer, acks may be waiting unread, so each pending probe gets one extension: as long as the
 //!    timer was late, counted from now, and at most `probe_timeout`. A node that is CPU-starved or
 //!    partitioned is thus slow to suspect others.
-//! 6. **Piggyback.** Updates are piggybacked on pings and acks, least transmitted first, each at
-//!    most `retransmit · log2(n + 1)` times. Our pings also carry one random card, new or not, so
-//!    that lost updates are eventually recovered: each ping for eight passes over the members after
-//!    a change, and then every eighth.
+//! 6. **News** is passed on at once, to the nearest connected members on both sides of `retransmit
+//!    / 2` [rings](aether_core::ring), rounded up.
 //! 7. **Leaving.** A node that leaves gracefully signs a final card marked as leaving. It sends the
 //!    card to connected peers first, including those not in its member list, since they may already
 //!    know the node.
 //! 8. **Bounds.** Members, tombstones, updates per message and card size are bounded. Beyond
 //!    `max_members` a new member can still communicate but isn't listed.
+//! 9. **Comparisons** recover lost news. Nodes [with exchanges](Roster::with_exchanges) send a
+//!    digest of their roster on connecting, and to one peer every eight seconds. A lasting
+//!    difference makes the receiver ask for the cards that differ. Other members are sent some cards
+//!    on connecting, and a random one with every fourth ping.
 //!
 //! Cost: a node sends about one ping and one ack per `probe_interval`, regardless of the number of
-//! members, plus one ping while it has suspects. A failure is detected within two passes over the
-//! member list.
+//! members, plus one ping while it has suspects. Each node receives each update about three times.
 
 mod card;
+mod exchange;
 mod merging;
 mod message;
 mod probing;
@@ -48,22 +54,27 @@ mod updates;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
-use aether_core::{MeshId, Protocol, PublicKey, SecretKey, Time};
+use aether_core::{MeshId, Protocol, PublicKey, SecretKey, Time, ring::Place};
 use rand_chacha::{
     ChaCha12Rng,
     rand_core::{Rng as _, SeedableRng as _},
 };
 
+#[doc(hidden)]
+pub use self::exchange::{Exchange, MAX_TAGS, Report};
 pub use self::{
     card::{Card, CardError, Profile},
     message::{MAX_UPDATES, Message, Update},
     types::{Config, Input, Member, Output},
 };
 use self::{
+    exchange::Comparisons,
     probing::{IndirectProbe, Probe},
+    suspicion::Tombstone,
     updates::Updates,
 };
 
@@ -74,12 +85,15 @@ pub struct Roster {
     mesh: MeshId,
     key: SecretKey,
     card: Card,
+    place: Place,
+    /// What this node advertises, ascending. `None` if it doesn't compare digests.
+    tags: Option<Arc<[u32]>>,
+    verify: fn(&Card, &MeshId) -> Result<(), CardError>,
     rng: ChaCha12Rng,
     members: BTreeMap<PublicKey, Member>,
     connected: BTreeSet<PublicKey>,
     max_connected: usize,
-    /// Tombstones: the last (incarnation, revision) of removed members, and the time of removal.
-    dead: BTreeMap<PublicKey, (u64, u64, Time)>,
+    dead: BTreeMap<PublicKey, Tombstone>,
     /// The remaining probe targets of this round, taken from the end.
     round: Vec<PublicKey>,
     urgent: VecDeque<PublicKey>,
@@ -87,6 +101,9 @@ pub struct Roster {
     /// Pings sent on behalf of other members, by our sequence number.
     indirect: BTreeMap<u64, IndirectProbe>,
     updates: Updates,
+    /// The updates that correct the message that is being handled.
+    replies: Vec<Update>,
+    comparisons: Comparisons,
     next_number: u64,
     next_probe: Time,
     /// Lifeguard's local health multiplier, 0 to 8.
@@ -95,6 +112,7 @@ pub struct Roster {
     last_received: Time,
     now: Time,
     outputs: VecDeque<Output>,
+    reports: VecDeque<Report>,
 }
 
 impl Roster {
@@ -113,8 +131,11 @@ impl Roster {
         Self {
             config,
             mesh,
+            place: Place::of(&key.public()),
             key,
             card,
+            tags: None,
+            verify: Card::verify,
             rng,
             members: BTreeMap::new(),
             connected: BTreeSet::new(),
@@ -125,24 +146,84 @@ impl Roster {
             probes: BTreeMap::new(),
             indirect: BTreeMap::new(),
             updates: Updates::default(),
+            replies: Vec::new(),
+            comparisons: Comparisons::default(),
             next_number,
             next_probe: Time::ZERO,
             local_health: 0,
             last_received: Time::ZERO,
             now: Time::ZERO,
             outputs: VecDeque::new(),
+            reports: VecDeque::new(),
         }
     }
 
-    /// Sets how many members a node can stay connected to. By default there is no limit.
+    /// Sets up to how many members a node stays connected to all of them. By default there is no
+    /// limit.
     ///
-    /// A member that disconnects is normally probed at once. In a mesh with more members than this
-    /// it isn't: nodes then close connections to make room, and the probe would reopen them.
-    /// Indirect probes then go through connected members.
+    /// With more members, only connected ones are probed in turn, or asked to probe. One that
+    /// disconnects isn't probed, since nodes close the connections that they don't need.
     #[must_use]
     pub fn with_max_connected(mut self, members: usize) -> Self {
         self.max_connected = members;
         self
+    }
+
+    /// Makes the roster compare digests and advertise tags. The driver must then pass on each
+    /// [`Exchange`], and [poll the reports](Self::poll_report) after the outputs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_exchanges(mut self) -> Self {
+        self.tags = Some(Arc::default());
+        self.card = self.sign_card(self.card.revision, false, self.card.profile.clone());
+        self
+    }
+
+    /// Replaces the check of cards. A simulation of thousands of nodes can't afford signatures.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_verifier(mut self, verify: fn(&Card, &MeshId) -> Result<(), CardError>) -> Self {
+        self.verify = verify;
+        self
+    }
+
+    /// Handles a message of another roster with exchanges.
+    #[doc(hidden)]
+    pub fn on_exchange(&mut self, now: Time, from: PublicKey, exchange: Exchange) {
+        self.now = self.now.max(now);
+        if from != self.me() && self.tags.is_some() {
+            self.take_exchange(from, exchange);
+            self.send_replies(from);
+            self.after_input();
+        }
+    }
+
+    /// Probes a member that this node has failed to dial. Nobody else may be connected to it.
+    #[doc(hidden)]
+    pub fn on_unreachable(&mut self, now: Time, peer: PublicKey) {
+        self.now = self.now.max(now);
+        if self.members.get(&peer).is_some_and(|member| member.reported.is_none()) {
+            self.probe_soon(peer);
+        }
+    }
+
+    /// Replaces the tags that this node advertises. Only the lowest [`MAX_TAGS`] count.
+    #[doc(hidden)]
+    pub fn advertise(&mut self, now: Time, tags: &BTreeSet<u32>) {
+        self.now = self.now.max(now);
+        let tags: Arc<[u32]> = tags.iter().copied().take(MAX_TAGS).collect();
+        if self.tags.as_ref().is_some_and(|own| *own != tags) && !self.card.is_leaving() {
+            self.tags = Some(tags);
+            self.revise_card(false, self.card.profile.clone());
+            self.updates.add_tags(&self.me());
+            self.after_input();
+        }
+    }
+
+    /// Returns the next report of a roster with exchanges.
+    #[doc(hidden)]
+    pub fn poll_report(&mut self) -> Option<Report> {
+        self.reports.pop_front()
     }
 
     /// Returns this node's card: its signed description of itself.
@@ -162,6 +243,15 @@ impl Roster {
 
     fn is_crowded(&self) -> bool {
         self.members.len() > self.max_connected
+    }
+
+    /// Whether a member is one that this node stays connected to.
+    fn is_near(&self, peer: &PublicKey) -> bool {
+        !self.is_crowded() || self.connected.contains(peer)
+    }
+
+    fn connected_members(&self) -> impl Iterator<Item = (&PublicKey, &Member)> {
+        self.connected.iter().filter_map(|peer| self.members.get_key_value(peer))
     }
 
     fn me(&self) -> PublicKey {
@@ -184,10 +274,11 @@ impl Roster {
 
     fn on_message(&mut self, from: PublicKey, mut message: Message) {
         let updates = std::mem::take(message.updates());
+        let has_card = Update::has_card_of(&updates, from);
         for update in updates.into_iter().take(MAX_UPDATES) {
             self.on_update(from, update);
         }
-        self.mark_alive(from);
+        self.mark_alive(from, has_card);
         match message {
             Message::Ping { number, .. } => {
                 self.send(from, Message::Ack { number, updates: Vec::new() });
@@ -198,6 +289,22 @@ impl Roster {
             }
             Message::Hello { .. } => {}
         }
+        self.send_replies(from);
+    }
+
+    fn on_connected(&mut self, peer: PublicKey) {
+        self.connected.insert(peer);
+        self.send_hello(peer, Vec::new());
+        if self.tags.is_some() {
+            self.greet(peer);
+        }
+    }
+
+    fn after_input(&mut self) {
+        if !self.card.is_leaving() {
+            self.spread_news();
+            self.compare();
+        }
     }
 
     fn on_timeout(&mut self) {
@@ -206,7 +313,7 @@ impl Roster {
         self.remove_dead();
         if self.now >= self.next_probe {
             self.next_probe = self.now + self.scaled(self.config.probe_interval);
-            for target in [self.next_in_round(), self.next_suspect()].into_iter().flatten() {
+            for target in [self.next_target(), self.next_suspect()].into_iter().flatten() {
                 self.probe(target);
             }
         }
@@ -222,6 +329,7 @@ impl Roster {
         let farewell = Update::Card(self.card.clone());
         let connected: Vec<PublicKey> = self.connected.iter().copied().collect();
         let others = self.members.keys().filter(|key| !self.connected.contains(key));
+        let others = others.filter(|_| !self.is_crowded());
         let others: Vec<PublicKey> = others.copied().collect();
         let mut peers = self.rotated(connected);
         peers.extend(self.rotated(others));
@@ -240,28 +348,31 @@ impl Roster {
         peers
     }
 
-    fn send(&mut self, to: PublicKey, mut message: Message) {
-        let limit = self.config.retransmit * (self.members.len() + 2).ilog2().max(1);
-        let capacity = MAX_UPDATES.saturating_sub(message.updates().len());
-        message.updates().extend(self.updates.take(capacity, limit));
+    fn send(&mut self, to: PublicKey, message: Message) {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Sends a peer our membership card and those of a few random members.
+    /// Sends a peer our card. One that can't ask for cards gets those of a few random members too.
     fn send_hello(&mut self, to: PublicKey, mut updates: Vec<Update>) {
         updates.push(Update::Card(self.card.clone()));
-        let keys: Vec<PublicKey> = self.members.keys().copied().filter(|key| *key != to).collect();
-        let capacity = MAX_UPDATES - updates.len();
-        for key in self.rotated(keys).into_iter().take(capacity) {
-            updates.push(Update::Card(self.members[&key].card.clone()));
+        if self.tags.is_none() || self.members.get(&to).is_some_and(|it| !it.card.has_exchanges()) {
+            let keys = self.members.keys().copied().filter(|key| *key != to).collect();
+            for key in self.rotated(keys).into_iter().take(MAX_UPDATES - updates.len()) {
+                updates.push(Update::Card(self.members[&key].card.clone()));
+            }
         }
-        self.outputs.push_back(Output::Send { to, message: Message::Hello { updates } });
+        self.send(to, Message::Hello { updates });
     }
 
     fn revise_card(&mut self, leaving: bool, profile: Profile) {
-        let (incarnation, revision) = (self.card.life, self.card.revision + 1);
-        self.card = Card::sign(&self.key, &self.mesh, incarnation, revision, leaving, profile);
-        self.updates.push(Update::Card(self.card.clone()), self.config.max_members);
+        self.card = self.sign_card(self.card.revision + 1, leaving, profile);
+        self.comparisons.changed = self.now;
+        self.queue_news(Update::Card(self.card.clone()), self.me());
+    }
+
+    fn sign_card(&self, revision: u64, leaving: bool, profile: Profile) -> Card {
+        let version = (self.card.life, revision);
+        Card::sign_with_tags(&self.key, &self.mesh, version, leaving, profile, self.own_tags_hash())
     }
 }
 
@@ -275,15 +386,12 @@ impl Protocol for Roster {
         match input {
             Input::Message { from, message } if from != self.me() => self.on_message(from, message),
             Input::Message { .. } => {}
-            Input::Connected { peer } => {
-                self.connected.insert(peer);
-                self.send_hello(peer, Vec::new());
-            }
+            Input::Connected { peer } => self.on_connected(peer),
             Input::Disconnected { peer } => {
                 self.connected.remove(&peer);
-                let is_news = !self.is_crowded() && self.members.contains_key(&peer);
-                if is_news && !self.urgent.contains(&peer) {
-                    self.urgent.push_back(peer);
+                self.end_comparison(&peer);
+                if !self.is_crowded() {
+                    self.probe_soon(peer);
                 }
             }
             Input::Profile(profile) => {
@@ -298,6 +406,7 @@ impl Protocol for Roster {
                 self.on_timeout();
             }
         }
+        self.after_input();
     }
 
     fn poll_output(&mut self) -> Option<Output> {
@@ -310,7 +419,8 @@ impl Protocol for Roster {
         }
         let urgent = (!self.urgent.is_empty()).then_some(self.now);
         let probes = self.probes.values().map(|probe| probe.deadline).min();
-        urgent.into_iter().chain(probes).chain([self.next_probe]).min()
+        let due = [urgent, probes, self.updates.due(), self.comparison_due()];
+        due.into_iter().flatten().chain([self.next_probe]).min()
     }
 }
 

@@ -1,5 +1,7 @@
 //! The roster driver, which reports membership changes to the program and to other features.
 
+use std::{collections::BTreeSet, time::Duration};
+
 use aether_core::{Protocol as _, PublicKey, Time};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
@@ -13,7 +15,7 @@ use crate::{
         clock::Clock,
         proto::{budget::Fault, frame_kind},
     },
-    driver::{self, Command},
+    driver::{self, Command, RosterChange},
     identity::peer_id,
     metrics::Metrics,
     services::ServicesEvent,
@@ -22,13 +24,19 @@ use crate::{
 /// The role advertised by an admin node, which renews other nodes' memberships.
 pub(crate) const ADMIN_ROLE: &str = "admin";
 
+/// A member that has run for this long before it is listed comes from another part of the mesh.
+const NEWCOMER: Duration = Duration::from_secs(60);
+
 /// An event for the roster driver.
 #[derive(Debug)]
 pub(crate) enum RosterEvent {
     Message { from: PublicKey, message: roster::Message },
+    Exchange { from: PublicKey, exchange: roster::Exchange },
     Connected { peer: PublicKey },
     Disconnected { peer: PublicKey },
+    Unreachable { peer: PublicKey },
     Profile(roster::Profile),
+    Tags(BTreeSet<u32>),
 }
 
 #[derive(Debug)]
@@ -52,6 +60,7 @@ pub(crate) struct RosterDriver {
 #[derive(Debug, Default)]
 struct Effects {
     commands: Vec<Command>,
+    changes: Vec<RosterChange>,
     events: Vec<ServicesEvent>,
 }
 
@@ -69,7 +78,7 @@ impl RosterDriver {
                 biased;
                 event = events.recv() => match event {
                     None => return,
-                    Some(event) => self.drive(input(event)),
+                    Some(event) => self.on_event(event),
                 },
                 request = requests.recv() => match request {
                     None => return,
@@ -97,58 +106,103 @@ impl RosterDriver {
         if !effects.events.is_empty() {
             let nodes = self.roster.members().len() + 1;
             let _ = self.blobs.send(BlobsEvent::Nodes(nodes)).await;
+            let mut members = self.roster.members().values();
+            let has_earlier = members.any(|member| !member.card.has_exchanges());
+            effects.events.push(ServicesEvent::Releases { has_earlier });
         }
         for event in effects.events {
             let _ = self.services.send(event).await;
         }
+        if !effects.changes.is_empty() {
+            // The addresses of a new member come before the frames for it.
+            effects.commands.insert(0, Command::Roster(effects.changes));
+        }
         driver::flush(&self.network, &mut effects.commands).await.is_ok()
     }
 
-    #[tracing::instrument(level = "trace", skip_all)]
+    fn on_event(&mut self, event: RosterEvent) -> Effects {
+        use roster::Input;
+        let (roster, now) = (&mut self.roster, self.clock.now());
+        match event {
+            RosterEvent::Message { from, message } => {
+                roster.handle(now, Input::Message { from, message });
+            }
+            RosterEvent::Exchange { from, exchange } => roster.on_exchange(now, from, exchange),
+            RosterEvent::Connected { peer } => roster.handle(now, Input::Connected { peer }),
+            RosterEvent::Disconnected { peer } => roster.handle(now, Input::Disconnected { peer }),
+            RosterEvent::Unreachable { peer } => roster.on_unreachable(now, peer),
+            RosterEvent::Profile(profile) => roster.handle(now, Input::Profile(profile)),
+            RosterEvent::Tags(tags) => roster.advertise(now, &tags),
+        }
+        self.drain()
+    }
+
     fn drive(&mut self, input: roster::Input) -> Effects {
         self.roster.handle(self.clock.now(), input);
+        self.drain()
+    }
+
+    #[tracing::instrument(level = "trace", skip_all)]
+    fn drain(&mut self) -> Effects {
         let mut effects = Effects::default();
         while let Some(output) = self.roster.poll_output() {
-            match output {
-                roster::Output::Send {
-                    to,
-                    message: message @ (roster::Message::Ping { .. } | roster::Message::Ack { .. }),
-                } => {
-                    let frame = frame_kind::encode(frame_kind::ROSTER, &message);
-                    effects.commands.push(Command::Ping { to, frame });
+            self.on_output(output, &mut effects);
+        }
+        while let Some(report) = self.roster.poll_report() {
+            match report {
+                roster::Report::Send { to, exchange } => {
+                    let frame = frame_kind::encode(frame_kind::EXCHANGE, &exchange);
+                    effects.commands.push(Command::Post { to, frame });
                 }
-                roster::Output::Send { to, message } => {
-                    effects.commands.push(Command::send(to, frame_kind::ROSTER, &message));
+                roster::Report::Tags { peer, tags } => {
+                    effects.changes.push(RosterChange::Tags { peer, tags });
                 }
-                roster::Output::Joined(card) => {
-                    tracing::info!(peer = %peer_id(&card.peer()), "member joined");
-                    let _ = self.events.send(MemberEvent::Joined(peer_id(&card.peer())));
-                    effects.push_card(card);
-                }
-                roster::Output::Updated(card) => {
-                    let _ = self.events.send(MemberEvent::Updated(peer_id(&card.peer())));
-                    effects.push_card(card);
-                }
-                roster::Output::Left { peer, farewell } => {
-                    effects.events.push(ServicesEvent::MemberLeft { peer, farewell });
-                    effects.commands.push(Command::Left { peer, farewell });
-                    let peer = peer_id(&peer);
-                    tracing::info!(%peer, farewell, "member left or failed");
-                    let event = match farewell {
-                        true => MemberEvent::Left(peer),
-                        false => MemberEvent::Failed(peer),
-                    };
-                    let _ = self.events.send(event);
-                }
-                roster::Output::Forged { from } => {
-                    effects.commands.push(Command::Penalize { peer: from, fault: Fault::Forged });
-                }
+                roster::Report::Refuted => effects.events.push(ServicesEvent::Missed),
             }
         }
         let members = self.roster.members().len();
         self.metrics.members.set(i64::try_from(members).unwrap_or(i64::MAX));
         self.metrics.doubt.set(self.roster.doubt().into());
         effects
+    }
+
+    fn on_output(&self, output: roster::Output, effects: &mut Effects) {
+        match output {
+            roster::Output::Send { to, message } => {
+                let frame = frame_kind::encode(frame_kind::ROSTER, &message);
+                effects.commands.push(match self.roster.card().is_leaving() {
+                    true => Command::Send { to, frame },
+                    false => Command::Post { to, frame },
+                });
+            }
+            roster::Output::Joined(card) => {
+                tracing::info!(peer = %peer_id(&card.peer()), "member joined");
+                let _ = self.events.send(MemberEvent::Joined(peer_id(&card.peer())));
+                if Duration::from_millis(Clock::wall_millis().saturating_sub(card.life)) > NEWCOMER
+                {
+                    effects.events.push(ServicesEvent::Missed);
+                }
+                effects.push_card(card);
+            }
+            roster::Output::Updated(card) => {
+                let _ = self.events.send(MemberEvent::Updated(peer_id(&card.peer())));
+                effects.push_card(card);
+            }
+            roster::Output::Left { peer, farewell } => {
+                effects.events.push(ServicesEvent::MemberLeft { peer, farewell });
+                effects.changes.push(RosterChange::Left { peer, farewell });
+                let peer = peer_id(&peer);
+                tracing::info!(%peer, farewell, "member left or failed");
+                let event = match farewell {
+                    true => MemberEvent::Left(peer),
+                    false => MemberEvent::Failed(peer),
+                };
+                let _ = self.events.send(event);
+            }
+            roster::Output::Forged { from } => {
+                effects.commands.push(Command::Penalize { peer: from, fault: Fault::Forged });
+            }
+        }
     }
 
     fn list(&self) -> Vec<Member> {
@@ -179,20 +233,8 @@ impl Effects {
         let (peer, incarnation) = (card.peer(), card.life);
         self.events.push(ServicesEvent::Member { peer, incarnation });
         let admits = card.profile.roles.iter().any(|role| role == ADMIN_ROLE);
-        self.commands.push(Command::Card {
-            peer,
-            incarnation,
-            addresses: card.profile.addresses,
-            admits,
-        });
-    }
-}
-
-fn input(event: RosterEvent) -> roster::Input {
-    match event {
-        RosterEvent::Message { from, message } => roster::Input::Message { from, message },
-        RosterEvent::Connected { peer } => roster::Input::Connected { peer },
-        RosterEvent::Disconnected { peer } => roster::Input::Disconnected { peer },
-        RosterEvent::Profile(profile) => roster::Input::Profile(profile),
+        let is_earlier = !card.has_exchanges();
+        let addresses = card.profile.addresses;
+        self.changes.push(RosterChange::Card { peer, incarnation, addresses, admits, is_earlier });
     }
 }

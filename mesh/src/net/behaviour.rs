@@ -89,6 +89,11 @@ fn own_identify_protocol(config: &Config) -> String {
     }
 }
 
+/// Peers push their changes. Behind a NAT, asking again shows whether the outer address has changed.
+const fn identify_interval(is_internet: bool) -> Duration {
+    Duration::from_secs(if is_internet { 300 } else { 3600 })
+}
+
 /// Returns the name of the given version of the link protocol.
 pub(crate) fn link_protocol(mesh: &MeshId, version: u32) -> StreamProtocol {
     let name = format!("/aether/{}/link/{version}", mesh.short());
@@ -123,10 +128,11 @@ impl Behaviour {
             identify: identify::Behaviour::new(
                 // Disable identify's cache, which would offer all of a peer's listen addresses for
                 // dialing, including loopback. A dial ends when any node answers, and on a loopback
-                // address this node would answer itself. The dialer tracks the usable addresses
+                // address this node would answer itself. The planner tracks the usable addresses
                 // instead.
                 identify::Config::new(own_identify_protocol(config), key.public())
                     .with_cache_size(0)
+                    .with_interval(identify_interval(internet))
                     .with_agent_version(config.agent.clone())
                     .with_push_listen_addr_updates(true),
             ),

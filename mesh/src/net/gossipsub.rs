@@ -10,8 +10,8 @@
 //!   same implementation never reopens it.
 //! - A node's mesh has two or three peers, where gossipsub's default is five to twelve. That makes
 //!   under two copies of a message for each node instead of six, and a few more hops. An author
-//!   sends to all its neighbours. A node that is missed asks for the message when a neighbour
-//!   announces it (IHAVE), at the next heartbeat, or else the inbox repairs the gap. A peer
+//!   sends to all its neighbours. Each node announces it (IHAVE) to one more, at the next
+//!   heartbeat. A node that is missed asks for it then, or else the inbox repairs the gap. A peer
 //!   that has only stock gossipsub is sent every message.
 //! - A full mesh admits one more peer, and drops a random one at the next heartbeat. If it refused,
 //!   four nodes that fill each other's meshes would shut out a fifth for good.
@@ -50,7 +50,7 @@ const MESH_DEGREE: usize = 3;
 struct Timing {
     heartbeat: u64,
     initial_delay: u64,
-    history: (usize, usize),
+    history: usize,
     backoff: (u64, u64),
 }
 
@@ -63,14 +63,10 @@ pub(crate) fn behaviour(
         // Gossipsub's message cache must span at least two seconds, since a message has to be
         // validated while it is cached. The backoff is short so that a node that left gracefully
         // can rejoin at once.
-        Preset::Local => {
-            Timing { heartbeat: 200, initial_delay: 50, history: (10, 5), backoff: (5, 1) }
-        }
-        Preset::Lan => {
-            Timing { heartbeat: 700, initial_delay: 100, history: (5, 3), backoff: (30, 5) }
-        }
+        Preset::Local => Timing { heartbeat: 200, initial_delay: 50, history: 10, backoff: (5, 1) },
+        Preset::Lan => Timing { heartbeat: 700, initial_delay: 100, history: 5, backoff: (30, 5) },
         Preset::Internet | Preset::Closed => {
-            Timing { heartbeat: 1000, initial_delay: 500, history: (5, 3), backoff: (60, 10) }
+            Timing { heartbeat: 1000, initial_delay: 500, history: 5, backoff: (60, 10) }
         }
     };
     let config = ConfigBuilder::default()
@@ -92,8 +88,10 @@ pub(crate) fn behaviour(
         .idontwant_on_publish(true)
         .heartbeat_interval(Duration::from_millis(timing.heartbeat))
         .heartbeat_initial_delay(Duration::from_millis(timing.initial_delay))
-        .history_length(timing.history.0)
-        .history_gossip(timing.history.1)
+        .history_length(timing.history)
+        .history_gossip(1)
+        .gossip_lazy(1)
+        .gossip_factor(0.0)
         .prune_backoff(Duration::from_secs(timing.backoff.0))
         .unsubscribe_backoff(Duration::from_secs(timing.backoff.1))
         .build()

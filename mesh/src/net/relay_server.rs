@@ -8,7 +8,7 @@
 //! panics. The swarm doesn't notice, so the peer would stay connected, and nothing would reach it.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, ready},
 };
@@ -26,6 +26,8 @@ use libp2p::{
 pub(crate) struct RelayServer {
     inner: relay::Behaviour,
     holders: Holders,
+    /// The number of open circuits that each peer has asked for.
+    circuits: BTreeMap<PeerId, usize>,
 }
 
 /// The peers that have a reservation.
@@ -57,9 +59,18 @@ impl RelayServer {
         // The last limiter is asked only if nothing else refuses the reservation.
         let admit = move |peer, _: &Multiaddr, _| admitted.admit(peer, max_reservations);
         config.reservation_rate_limiters.push(Box::new(admit));
-        let mut server = Self { inner: relay::Behaviour::new(local, config), holders };
+        let mut server = Self {
+            inner: relay::Behaviour::new(local, config),
+            holders,
+            circuits: BTreeMap::new(),
+        };
         server.set_enabled(is_enabled);
         server
+    }
+
+    /// Whether a peer has a reservation or a circuit here.
+    pub(crate) fn serves(&self, peer: &PeerId) -> bool {
+        self.holders.lock().contains(peer) || self.circuits.get(peer).is_some_and(|open| *open > 0)
     }
 
     /// Starts or stops offering to relay. Open circuits last until their limits.
@@ -99,6 +110,7 @@ impl NetworkBehaviour for RelayServer {
             && closed.remaining_established == 0
         {
             self.holders.lock().remove(&closed.peer_id);
+            self.circuits.remove(&closed.peer_id);
         }
         match event {
             FromSwarm::ConnectionEstablished(opened) if opened.endpoint.is_relayed() => {}
@@ -118,8 +130,18 @@ impl NetworkBehaviour for RelayServer {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<relay::Event, THandlerInEvent<Self>>> {
         let action = ready!(self.inner.poll(cx));
-        if let ToSwarm::GenerateEvent(relay::Event::ReservationTimedOut { src_peer_id }) = &action {
-            self.holders.lock().remove(src_peer_id);
+        let ToSwarm::GenerateEvent(event) = &action else { return Poll::Ready(action) };
+        match *event {
+            relay::Event::ReservationTimedOut { src_peer_id } => {
+                self.holders.lock().remove(&src_peer_id);
+            }
+            relay::Event::CircuitReqAccepted { src_peer_id, .. } => {
+                *self.circuits.entry(src_peer_id).or_default() += 1;
+            }
+            relay::Event::CircuitClosed { src_peer_id, .. } => {
+                self.circuits.entry(src_peer_id).and_modify(|open| *open = open.saturating_sub(1));
+            }
+            _ => {}
         }
         Poll::Ready(action)
     }

@@ -1,13 +1,14 @@
 //! The network driver: owns the swarm and executes the other drivers' commands.
 //!
 //! A single task turns libp2p events into inputs for the other drivers, and their outputs into
-//! libp2p calls. It owns the dialer, the budget and the table of connected peers, and never waits
+//! libp2p calls. It owns the planner, the budget and the table of connected peers, and never waits
 //! for another driver. When a driver's queue is full, remote messages are dropped and counted
 //! (topic repair recovers them). Events that must not be lost wait in an ordered backlog, with one
 //! entry per state change of a connected peer.
 
 mod blocking;
 mod cards;
+mod carrying;
 mod events;
 mod external_addresses;
 mod gossip;
@@ -15,6 +16,7 @@ mod healing;
 mod lan;
 mod link;
 mod maintenance;
+mod planning;
 mod probes;
 mod providers;
 mod relaying;
@@ -22,12 +24,12 @@ mod routing;
 mod status;
 mod stock_peers;
 mod tcp_dials;
-mod trimming;
 mod upgrade;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
     time::Duration,
 };
 
@@ -41,11 +43,12 @@ use libp2p::{
     request_response::OutboundRequestId,
     swarm::{ConnectionId, SwarmEvent, dial_opts::DialOpts},
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 pub(crate) use self::status::Query;
 use self::{
     external_addresses::ExternalState,
+    planning::Advertising,
     providers::{Records, Searches},
     tcp_dials::TcpDial,
     upgrade::Attempt,
@@ -74,17 +77,16 @@ use crate::{
     discovery::{
         self, Scope,
         address_book::{self, AddressBook},
-        dialer::{Dial, Dialer},
         dns::{self, Dns},
-        healing::Healer,
         nat::{Egress, Reachability},
         relays::{Relays, Reservation},
     },
-    driver::Command,
+    driver::{Command, RosterChange},
     identity::{peer_id, public_key},
     link::proto::Frame,
     membership::{ADMIN_ROLE, RosterEvent, proto as roster},
     metrics::Metrics,
+    overlay::proto::{self as planner, Interest, Planner, Subject},
     pubsub::{Outcome, TopicsEvent},
     services::ServicesEvent,
     streams,
@@ -102,6 +104,7 @@ const MAX_NAMES: usize = 64;
 /// Time that shutdown waits for the last frames to be acknowledged.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+type Dial = planner::Dial<PeerId, Multiaddr>;
 /// A seed with a DNS name, and the addresses that it resolved to.
 type Resolved = (Multiaddr, Vec<Multiaddr>);
 
@@ -114,8 +117,11 @@ pub(crate) struct Network {
     pub(crate) libp2p_metrics: libp2p::metrics::Metrics,
     pub(crate) address_book: AddressBook,
     hearing: Hearing,
-    dialer: Dialer,
-    healer: Healer,
+    planner: Planner<PeerId, Multiaddr>,
+    advertising: Advertising,
+    /// Signals that a layer has changed its interests.
+    interests_changed: Arc<Notify>,
+    carrying: carrying::Carrying,
     dns: Dns,
     /// The seeds that have a DNS name, which is resolved repeatedly.
     names: BTreeSet<Multiaddr>,
@@ -214,16 +220,9 @@ impl Network {
         senders: EventSenders,
     ) -> Self {
         let mesh = config.genesis.mesh_id();
-        let dialing = discovery::dialer::Config {
-            target: config.limits.target_peers,
-            max_wait: match config.preset {
-                Preset::Local => Duration::from_secs(5),
-                Preset::Lan | Preset::Internet | Preset::Closed => Duration::from_secs(60),
-            },
-            ..discovery::dialer::Config::default()
-        };
-        let dialer = Dialer::new(dialing, *swarm.local_peer_id(), parts.seed);
-        let healer = Healer::new(heal_interval(config.preset), parts.clock.now(), !parts.seed);
+        let local = *swarm.local_peer_id();
+        let now = parts.clock.now();
+        let planner = Planner::new(config.planner(), local, parts.key, now, parts.seed);
         let budget = Budget::new(config.limits.budget.clone());
         let access = parts.access;
         Self {
@@ -234,8 +233,10 @@ impl Network {
             libp2p_metrics: parts.libp2p_metrics,
             address_book: parts.address_book,
             hearing,
-            dialer,
-            healer,
+            planner,
+            advertising: Advertising::default(),
+            interests_changed: Arc::default(),
+            carrying: carrying::Carrying::default(),
             dns: parts.dns,
             names: config.dns.iter().map(|name| Protocol::Dnsaddr(name.into()).into()).collect(),
             resolved: mpsc::channel(16),
@@ -278,7 +279,11 @@ impl Network {
         let access = self.to_access.as_ref().map(BacklogSender::queue);
         let mut yielded = std::pin::pin!(tokio::task::yield_now());
         loop {
-            let wake = self.budget.poll_timeout().into_iter().chain([self.next_tick]).min();
+            if self.planner.due().is_some_and(|due| due <= self.clock.now()) {
+                self.plan();
+            }
+            let wake = [self.budget.poll_timeout(), self.planner.due(), Some(self.next_tick)];
+            let wake = wake.into_iter().flatten().min();
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event),
                 received = commands.recv_many(&mut batch, 64) => {
@@ -291,6 +296,7 @@ impl Network {
                 }
                 Some(query) = status.recv() => self.answer(query),
                 Some(resolved) = self.resolved.1.recv() => self.on_resolved(resolved),
+                () = self.interests_changed.notified() => self.plan(),
                 // Yield before forwarding gossip. The task resumes after the runtime has polled its
                 // sockets, so pending input is received before messages are forwarded.
                 () = &mut yielded, if !self.verdicts.is_empty() => {
@@ -322,7 +328,7 @@ impl Network {
             self.swarm.add_external_address(address);
         }
         for (peer, address) in self.address_book.entries() {
-            self.dialer.add_address(peer, address);
+            self.planner.contacts_mut().add_address(peer, address);
         }
         let points = self.config.rendezvous.clone();
         // Treat relays with a DNS name as seeds. Unless the relay is already connected, libp2p
@@ -348,31 +354,25 @@ impl Network {
             }
         }
         if !self.names.contains(&address) || dns::needs_name(&address) {
-            self.dialer.add_seed(address);
+            self.planner.contacts_mut().add_seed(discovery::split_peer(address));
         }
     }
 
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Join { topic } => self.join(topic),
+            Command::Join { topic, is_everyones } => self.join(topic, is_everyones),
             Command::Leave { topic } => self.leave(topic),
             Command::Publish { topic, number, envelope } => self.publish(topic, number, envelope),
             Command::Repaired { topic, envelope } => self.pass_to_stock_peers(topic, &envelope),
             Command::Verdict { id, from, verdict } => self.verdicts.push((id, from, verdict)),
             Command::Send { to, frame } => self.send(to, frame),
-            Command::Ping { to, frame } => self.send_ping(to, frame),
+            Command::Post { to, frame } => self.post(to, frame),
             Command::Penalize { peer, fault } => self.penalize(peer, fault),
             Command::Clock { peer, ahead } => self.on_clock(peer_id(&peer), ahead),
-            Command::Card { peer, incarnation, addresses, admits } => {
-                if let Some(admission) = self.admission.as_ref().filter(|_| admits) {
-                    admission.on_admin_announced(peer);
-                }
-                self.on_card(peer, incarnation, addresses);
-            }
-            Command::Left { peer, farewell } => self.on_left(peer_id(&peer), farewell),
+            Command::Roster(changes) => changes.into_iter().for_each(|it| self.on_roster(it)),
+            Command::Interests { reply } => drop(reply.send(self.add_layer())),
             Command::Dial { addresses } => {
                 addresses.into_iter().for_each(|address| self.add_seed(address));
-                self.dial();
             }
             Command::Block { peer, reply } => drop(reply.send(self.block(peer))),
             Command::Unblock { peer } => self.unblock(peer),
@@ -421,17 +421,8 @@ impl Network {
     }
 
     fn on_resolved(&mut self, (name, addresses): Resolved) {
-        self.dialer.on_resolved(name, addresses);
-        self.dial();
-    }
-}
-
-/// Returns the time between two dials of nodes that the roster lacks. A dial on one machine fails
-/// at once, and costs next to nothing.
-const fn heal_interval(preset: Preset) -> Duration {
-    match preset {
-        Preset::Local => Duration::from_secs(5),
-        Preset::Lan | Preset::Internet | Preset::Closed => Duration::from_secs(30),
+        let seeds = addresses.into_iter().map(discovery::split_peer).collect();
+        self.planner.contacts_mut().on_resolved(name, seeds);
     }
 }
 
@@ -456,6 +447,7 @@ pub(crate) struct Parts {
     pub(crate) address_book: AddressBook,
     pub(crate) dns: Dns,
     pub(crate) access: Option<AccessHooks>,
+    pub(crate) key: PublicKey,
     pub(crate) seed: u64,
     /// Swarm events received during startup.
     pub(crate) early: Vec<SwarmEvent<BehaviourEvent>>,

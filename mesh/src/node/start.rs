@@ -88,9 +88,17 @@ async fn start_inner(
         listen::listen(&mut swarm, &config.listen, &mut ports).await?;
     let address_book =
         AddressBook::open(store.clone(), max_age).map_err(|error| unreadable(error.into()))?;
-    let seed = seed();
-    let parts =
-        net::Parts { clock, metrics, libp2p_metrics, address_book, dns, access, seed, early };
+    let parts = net::Parts {
+        clock,
+        metrics,
+        libp2p_metrics,
+        address_book,
+        dns,
+        access,
+        key: key.public(),
+        seed: seed(),
+        early,
+    };
     Ok(run(
         config,
         (key, store),
@@ -259,7 +267,8 @@ fn roster_driver(
     let (roster, key) = (config.roster.clone(), common.key.clone());
     RosterDriver {
         roster: Roster::new(roster, common.mesh, key, common.incarnation, profile, seed())
-            .with_max_connected(config.limits.max_kept_peers()),
+            .with_exchanges()
+            .with_max_connected(config.planner().small_mesh()),
         clock: common.clock,
         metrics: metrics.clone(),
         network: common.network.clone(),

@@ -4,6 +4,7 @@
 //! requests over a bounded queue. Its commands go to the network driver's queue, which is always
 //! drained.
 
+mod carrying;
 mod delivery;
 mod early;
 mod inspection;
@@ -19,14 +20,15 @@ use aether_core::{BlobId, MeshId, Protocol as _, PublicKey, SecretKey, Time};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
+pub(crate) use self::{
+    carrying::CARRY_LEASE,
+    delivery::{ClientId, Delivery, Echo, Subscriber},
+    undelivered::{Pull, TopicBacklog, Undelivered},
+};
 use self::{
     delivery::{Batch, EchoBuffer, has_echo},
     early::{EarlyMessages, SUBSCRIBE_WINDOW},
     inspection::{Counts, Recordings},
-};
-pub(crate) use self::{
-    delivery::{ClientId, Delivery, Echo, Subscriber},
-    undelivered::{Pull, TopicBacklog, Undelivered},
 };
 pub use self::{
     inspection::{Arrival, Arrivals, Hop, TopicStatus},
@@ -99,6 +101,8 @@ pub(crate) enum TopicsEvent {
     Neighbour { topic: TopicId, peer: PublicKey },
     NotNeighbour { topic: TopicId, peer: PublicKey },
     Left { peer: PublicKey },
+    Carry { topic: TopicId },
+    Ring { topic: TopicId, is_ring: bool },
     Readers { topic: TopicId, count: usize },
     Handed { topic: TopicId, number: u64, outcome: Outcome },
 }
@@ -312,13 +316,20 @@ impl TopicsDriver {
             readers: watch::Sender::new(readers),
         });
         if let Some(open) = self.open.get_mut(&id) {
+            open.name = name;
             open.shared = Arc::downgrade(&shared);
             open.opened = self.clock.now();
             return Ok(shared);
         }
         tracing::debug!(name, ?id, "joined a topic");
+        self.join(id, name, Arc::downgrade(&shared));
+        Ok(shared)
+    }
+
+    fn join(&mut self, id: TopicId, name: String, shared: Weak<Shared>) {
+        let is_everyones = name.starts_with(OWN_TOPICS);
         let open = OpenTopic {
-            shared: Arc::downgrade(&shared),
+            shared,
             name,
             subscribers: Vec::new(),
             early: Some(EarlyMessages::default()),
@@ -336,8 +347,7 @@ impl TopicsDriver {
         self.open.insert(id, open);
         self.drive_outbox(outbox::Input::Open { topic: id });
         self.drive_inbox(inbox::Input::Subscribe { topic: id, wall: Clock::wall_millis() });
-        self.commands.push(Command::Join { topic: id });
-        Ok(shared)
+        self.commands.push(Command::Join { topic: id, is_everyones });
     }
 
     fn publish(&mut self, publish: Publish) {
@@ -408,6 +418,8 @@ impl TopicsDriver {
                 self.drive_inbox(inbox::Input::Left { peer });
                 self.drive_outbox(outbox::Input::Left { peer });
             }
+            TopicsEvent::Carry { topic } => self.carry(topic),
+            TopicsEvent::Ring { topic, is_ring } => self.inbox.set_ring(&topic, is_ring),
             TopicsEvent::Readers { topic, count } => self.on_readers(topic, count),
             TopicsEvent::Handed { topic, number, outcome } => {
                 self.on_handed(topic, number, outcome);
@@ -636,6 +648,9 @@ impl TopicsDriver {
                         early.keep(Delivery { batch, missed });
                     }
                 }
+            }
+            inbox::Output::Send { to, frame: tips @ Frame::Tips(_) } => {
+                self.commands.push(Command::Post { to, frame: tips.encode() });
             }
             inbox::Output::Send { to, frame } => {
                 self.commands.push(Command::Send { to, frame: frame.encode() })

@@ -71,11 +71,30 @@ pub struct Announced {
 /// An event for the services driver, from the network or from the member list.
 #[derive(Debug)]
 pub(crate) enum ServicesEvent {
-    Message { from: PublicKey, message: directory::Message },
-    Connected { peer: PublicKey },
-    Disconnected { peer: PublicKey },
-    Member { peer: PublicKey, incarnation: u64 },
-    MemberLeft { peer: PublicKey, farewell: bool },
+    Message {
+        from: PublicKey,
+        message: directory::Message,
+    },
+    Connected {
+        peer: PublicKey,
+    },
+    Disconnected {
+        peer: PublicKey,
+    },
+    Member {
+        peer: PublicKey,
+        incarnation: u64,
+    },
+    MemberLeft {
+        peer: PublicKey,
+        farewell: bool,
+    },
+    /// Whether a member runs a release that lets announcements expire soon.
+    Releases {
+        has_earlier: bool,
+    },
+    /// Some nodes may lack this node's announcement.
+    Missed,
 }
 
 /// A request from a handle to the driver.
@@ -378,6 +397,10 @@ impl ServicesDriver {
 
     fn on_event(&mut self, event: ServicesEvent) {
         self.drive(match event {
+            ServicesEvent::Releases { has_earlier } => {
+                return self.directory.set_lasting(self.common.clock.now(), !has_earlier);
+            }
+            ServicesEvent::Missed => return self.directory.hasten(self.common.clock.now()),
             ServicesEvent::Message { from, message } => Event::Message { from, message },
             ServicesEvent::Connected { peer } => Event::Connected { peer },
             ServicesEvent::Disconnected { peer } => Event::Disconnected { peer },

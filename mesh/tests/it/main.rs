@@ -11,6 +11,7 @@ mod support;
 mod blobs;
 mod closed;
 mod discovery;
+mod distant;
 mod embedding;
 mod hostile;
 mod large;

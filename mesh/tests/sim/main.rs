@@ -7,6 +7,7 @@ mod access;
 mod blobs;
 mod directory;
 mod finder;
+mod overlay;
 mod roster;
 mod services;
 mod sessions;

@@ -18,7 +18,7 @@ use crate::{
     report::{Report, floors},
     works::{
         Effort, Size, blob, cdn, consensus, crdt, dashboard, distance, documents, gossip, jobs, kv,
-        ledger, pipelines, program, queue, service, shards, smoke, soak,
+        ledger, mesh, pipelines, program, queue, service, shards, smoke, soak,
     },
 };
 
@@ -43,8 +43,8 @@ pub struct Options {
     /// Fail if a ratio is worse than its floor, or if a row with a floor wasn't measured
     #[arg(long, conflicts_with_all = ["smoke", "only"])]
     floors: bool,
-    /// The program that `program`, `jobs`, `dashboard` and `distance` start. The default is the
-    /// variable AETHER, or else `aether` in this program's folder
+    /// The program that `program`, `jobs`, `dashboard`, `distance` and `mesh` start. The default is
+    /// the variable AETHER, or else `aether` in this program's folder
     #[arg(long, value_name = "PROGRAM")]
     aether: Option<PathBuf>,
     /// The baseline of `program`. The default is the same program, which shows the noise
@@ -53,6 +53,10 @@ pub struct Options {
     /// Run only the parts of `distance` whose names contain this, such as `home` or `far/blob`
     #[arg(long, value_name = "PART", value_parser = distance::Parts::parse)]
     only: Option<distance::Parts>,
+    /// The sizes for `mesh`, in place of 5, 60 and 200
+    #[arg(long, value_delimiter = ',', conflicts_with = "floors")]
+    #[arg(value_parser = clap::value_parser!(u16).range(2..=1000))]
+    nodes: Vec<u16>,
     /// The edit history for `documents` and `crdt`: a sequential editing trace, plain or gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
@@ -103,7 +107,7 @@ pub enum Name {
     /// acknowledged command is lost, or any is applied twice.
     Kills,
     /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs`, `pipelines`,
-    /// `dashboard`, `distance`, `evm-growth` and `program`.
+    /// `dashboard`, `distance`, `mesh`, `evm-growth` and `program`.
     All,
 }
 
@@ -151,6 +155,7 @@ pub(crate) enum Workload {
     Pipelines,
     Dashboard,
     Distance,
+    Mesh,
     Program,
     CdnHits,
     #[cfg(feature = "evm")]
@@ -167,6 +172,7 @@ impl Workload {
             Self::Pipelines => &["pipelines"],
             Self::Dashboard => &["dashboard"],
             Self::Distance => &["distance"],
+            Self::Mesh => &["mesh"],
             Self::Program => &["program"],
             Self::CdnHits => &["cdn"],
             #[cfg(feature = "evm")]
@@ -188,6 +194,7 @@ impl ValueEnum for Workload {
                 Workload::Pipelines,
                 Workload::Dashboard,
                 Workload::Distance,
+                Workload::Mesh,
                 Workload::Program,
                 Workload::CdnHits,
             ];
@@ -215,6 +222,9 @@ impl ValueEnum for Workload {
                     "The store, a ledger, a group and the edge of one `aether`, beside another",
                 ))
             }
+            Self::Mesh => Some(
+                PossibleValue::new("mesh").help("What meshes of up to 200 nodes cost, beside Serf"),
+            ),
             Self::CdnHits => Some(
                 PossibleValue::new("cdn-hits")
                     .help("The part of `cdn` that has goals: cache hits of three sizes"),
@@ -273,6 +283,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     };
     let works = options.name.workloads();
     anyhow::ensure!(options.only.is_none() || works == ["distance"], "--only is for `distance`");
+    anyhow::ensure!(options.nodes.is_empty() || works == ["mesh"], "--nodes is for `mesh`");
     if options.floors && floors::of(works).next().is_none() {
         anyhow::bail!("{} has no floors: leave out --floors", works.join(", "));
     }
@@ -287,7 +298,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             report.fail(format!("{work}: {error:#}"));
         }
     }
-    if !options.smoke && options.only.is_none() {
+    if !options.smoke && options.only.is_none() && options.nodes.is_empty() {
         report.complete(works);
     }
     if options.floors {
@@ -342,6 +353,10 @@ async fn measure(
         #[cfg(feature = "evm")]
         "evm-growth" => evm::growth::measure(size, report).await?,
         "dashboard" => dashboard::measure(effort, aether, report).await?,
+        "mesh" => {
+            let sizes = if options.nodes.is_empty() { &mesh::SIZES } else { &options.nodes[..] };
+            mesh::measure(size, sizes, aether, report).await?;
+        }
         "program" => {
             let beside = std::path::absolute(options.beside.as_deref().unwrap_or(aether))?;
             program::measure(effort, [aether, &beside], report).await?;
@@ -379,6 +394,10 @@ fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     if matches!(workload, Workload::Distance) {
         let trial: distance::Trial = serde_json::from_str(trial).context(UNKNOWN)?;
+        return runtime.block_on(trial.sample());
+    }
+    if matches!(workload, Workload::Mesh) {
+        let trial: mesh::Trial = serde_json::from_str(trial).context(UNKNOWN)?;
         return runtime.block_on(trial.sample());
     }
     #[cfg(not(feature = "evm"))]

@@ -14,6 +14,7 @@ pub mod gossip;
 pub mod jobs;
 pub mod kv;
 pub mod ledger;
+pub(crate) mod mesh;
 pub mod pipelines;
 pub(crate) mod program;
 pub mod queue;

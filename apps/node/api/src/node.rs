@@ -70,7 +70,8 @@ pub struct Peer {
     pub roles: Vec<String>,
     /// Smoothed round trip time, once measured.
     pub latency_ms: Option<f64>,
-    /// Seconds since the peer was last seen, if it is a member.
+    /// Seconds since the peer was last seen, if it is a member. In a large mesh, that may be long
+    /// ago for a healthy member that this node isn't connected to.
     pub last_seen_seconds: Option<f64>,
     /// The direction in which the connection was opened.
     #[schema(value_type = Option<String>, example = "outbound")]

@@ -8,7 +8,7 @@
 //! | [`Tag`] | 8 | the first bytes of the hash of the header |
 //! | [`Dot`] | 60 | author, incarnation, number, tag, index of the operation in the entry |
 //!
-//! A [`Position`] is local to a replica, and never sent.
+//! A [`Position`] is local to a replica. A peer may be sent one, but only repeats it.
 //!
 //! Integers are big endian and in field order, so ids sort like their bytes.
 

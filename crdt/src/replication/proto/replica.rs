@@ -16,13 +16,14 @@
 //!    feed per startup.
 //! 3. **Sync before send.** Sent entries, rows, digests and acknowledgements cover only synced
 //!    data.
-//! 4. **Push local entries, compare the rest.** A local entry is pushed at once to every peer that
-//!    has its predecessors. Other authors' entries are announced by a hello a second or two later.
-//!    By then the peer usually has them from the author, which two 32-byte digests confirm. So an
-//!    entry crosses a link about once, and nodes not connected to its author wait a second or two
-//!    per hop.
+//! 4. **Authors push, and receivers ask.** A local entry is pushed at once to every peer that has
+//!    its predecessors. Other feeds that have grown are announced at once to about four peers, and
+//!    a replica [asks](Replica::asking) one peer at a time for all that it has shown. That peer
+//!    loses its turn if it is silent or slow while others wait. So a replica receives each entry
+//!    about once. A peer that doesn't ask is sent a hello a second or two after a change, and then
+//!    all that it lacks.
 //! 5. **Comparing.** A [hello](super::sync) requests the peer's digest. If the digests differ, both
-//!    sides exchange rows and send the missing entries in ingestion order. A session does this
+//!    sides exchange rows, and the missing entries are sent in ingestion order. A session does this
 //!    every 30 to 45 seconds until the digests are equal. It then rests until a replica changes,
 //!    unless the peer runs an older release. A comparison can also be [requested](Input::Compare).
 //! 6. **Rejections.** When an entry is rejected, the sender stops sending that feed, since its
@@ -96,6 +97,7 @@
 //! | `Signers` | this node's keys, and the feeds that they extend | 2, 16 |
 //! | `Commits`, `Synced` | the changes and answers that wait for the disk, and what it has | 3 |
 //! | `Sessions` | what each peer has, and is sent | 4 to 6, 11 |
+//! | `Sources` | whose turn it is to be asked, and whose announcements are wanted | 4 |
 //! | `Delivery` | whether peers hold this node's writes, as `session/progress.rs` tells | |
 //! | `BranchLimiter` | how often each peer has replaced a branch | 7 |
 //! | `OwnRole` | the proof that this node was expelled | 11 |
@@ -132,6 +134,7 @@ mod role;
 mod session;
 mod sessions;
 mod signers;
+mod sources;
 mod space_log;
 mod status;
 mod types;
@@ -292,6 +295,14 @@ impl<B: Base> Replica<B> {
         self.signers.load_times(&self.log, &self.synced)
     }
 
+    /// Makes the replica ask for the entries that it lacks, and announce its new ones (rule 4). The
+    /// driver must then deliver every [notice](Self::poll_notice).
+    #[must_use]
+    pub fn asking(mut self) -> Self {
+        self.sessions.ask_for_entries(&self.signers.me());
+        self
+    }
+
     /// Returns the base, which the driver must write before it reports a generation as persisted.
     pub const fn base_mut(&mut self) -> &mut B {
         self.log.store_mut().rows_mut().base_mut()
@@ -386,8 +397,8 @@ impl<B: Base> Replica<B> {
     }
 
     /// Returns the next encoded [`Notice`](super::sync::Notice) and its recipient. Send it like a
-    /// message, after the outputs of the same input. Replicas converge without notices, but can't
-    /// say why they don't.
+    /// message, after the outputs of the same input. Unless they are [asking](Self::asking),
+    /// replicas converge without notices, but can't say why they don't.
     pub fn poll_notice(&mut self) -> Option<(PublicKey, Vec<u8>)> {
         self.outbox.pop_notice()
     }
@@ -521,6 +532,8 @@ impl<B: Base> Replica<B> {
         if carried.has_spares {
             self.announce(now);
         }
+        let (sessions, mut cx) = self.sessions(now);
+        sessions.after_input(&mut cx);
         self.encryption.schedule_pass(now, &mut self.log, &mut self.random);
         self.doubt.store(self.log.store_mut().rows_mut())
     }
@@ -535,17 +548,13 @@ impl<B: Base> Replica<B> {
         self.log.store_mut().rows_mut().settled(generation);
         let durable = self.commits.on_persisted(generation, &mut self.synced, &mut self.outbox);
         self.sessions.acknowledge(&durable.acks, &mut self.outbox);
-        for feed in durable.forked {
+        for feed in durable.forked.iter().copied() {
             self.announce_fork(now, feed)?;
         }
         self.role.review(&mut self.log)?;
         let is_all_synced = self.is_synced();
         let (sessions, mut cx) = self.sessions(now);
-        sessions.on_synced(&mut cx, is_all_synced)?;
-        if durable.needs_announcing {
-            sessions.announce(&mut cx);
-        }
-        Ok(())
+        sessions.on_synced(&mut cx, &durable, is_all_synced)
     }
 
     fn announce_fork(&mut self, now: Time, feed: FeedId) -> Result<(), B::Error> {

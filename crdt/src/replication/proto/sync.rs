@@ -15,7 +15,7 @@
 //! 2. **Order.** A replica sends in its ingestion order ([`Position`](crate::proto::id::Position)).
 //!    It ingests an entry only after its dependencies, so that order respects causality, and the
 //!    receiver never has to wait. Local entries written later are sent next; other authors' later
-//!    entries wait for the next comparison. As the only exception,
+//!    entries wait for the next request or comparison. As the only exception,
 //!    [discarded](crate::proto::entry::AccessOp::Discard) entries are sent after the entries that
 //!    discard them.
 //! 3. **Flow control.** At most [`MAX_UNACKED`] entries or [`MAX_UNACKED_BYTES`] are in flight,
@@ -24,7 +24,8 @@
 //! 4. **Trust.** A peer's rows and acknowledgements affect only what that peer is sent. At worst,
 //!    false ones make it miss entries.
 //! 5. **Versions.** Each hello states a version. Replicas of version 2 send each other [`Notice`]s,
-//!    and stop comparing while they are equal.
+//!    and stop comparing while they are equal. Between replicas of version 3, flights 3 and 4 have
+//!    no entries: the one that lacks some [asks](Notice::Want) for them, at a time that it chooses.
 //!
 //! This module has the building blocks of a session. The caller decides which entries to accept and
 //! when to send a hello.
@@ -34,12 +35,15 @@ mod notice;
 mod rows;
 mod session;
 
-pub(crate) use self::notice::MAX_PROOF;
 pub use self::{
     message::{MAX_MESSAGE, MAX_NOT, MAX_ROWS, Message, WireEntryId},
     notice::{Notice, Reason},
     rows::{Row, digest, read_rows, write_rows},
     session::{ReceiveWindow, RowBuffer},
+};
+pub(crate) use self::{
+    notice::MAX_PROOF,
+    rows::{read_tops, write_tops},
 };
 
 /// Maximum number of unacknowledged entries per session.

@@ -101,7 +101,7 @@ impl Driver {
             Request::SyncState { space, reply } => self.inspect(&space, reply, SyncState::of),
             Request::Standing { space, reply } => drop(reply.send(self.review(space))),
             Request::Synced { space, nodes, reply } => self.await_delivery(space, nodes, reply),
-            Request::Issuer { peer } => self.leads.add_issuer(peer),
+            Request::Seek { space, partners, named } => self.seek(space, partners, named),
             Request::Offer { space, records, reply } => self.import(space, records, reply),
             Request::Leave { space, deletes, reply } => self.leave(space, deletes, Some(reply)),
             Request::Reopen { space, reply } => drop(reply.send(self.reopen(&space))),

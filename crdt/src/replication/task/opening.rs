@@ -8,8 +8,8 @@ use aether_store::{Batch, Durability, Store};
 use tokio::sync::{broadcast, mpsc};
 
 use super::{
-    Commit, DiskCheck, Driver, FeedTable, Keyspaces, Leads, MAX_EVENTS, Observers, OpenSpace,
-    SpaceShared, SpaceStore,
+    Commit, DiskCheck, Driver, FeedTable, Keyspaces, MAX_EVENTS, Observers, OpenSpace, SpaceShared,
+    SpaceStore,
     list::{SpaceList, SpaceRecord, SpaceState},
     partitions,
     removal::SpaceRemovals,
@@ -97,7 +97,7 @@ impl Driver {
             links: BTreeMap::new(),
             relinked: BTreeMap::new(),
             congested: BTreeMap::new(),
-            leads: Leads::default(),
+            interests: None,
             observers: Observers::default(),
             pending: Commit::default(),
             queued_edits: 0,
@@ -178,7 +178,7 @@ impl Driver {
         let keys = Keys { own: self.key.clone(), owner: Some(owner) };
         let config = Config::default();
         let mut replica =
-            Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?;
+            Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?.asking();
         replica.handle(self.now(), Input::Wall(wall()));
         replica.set_keeper_quota(self.keeper_quota);
         if genesis.is_private() {
@@ -219,6 +219,7 @@ impl Driver {
             is_leaving: false,
             part,
             presence: None,
+            search: Default::default(),
         };
         self.spaces.insert(space, open);
         self.drain(space);

@@ -45,7 +45,6 @@ impl Driver {
                     self.on_frame(peer, frame);
                 }
             }
-            Event::Survey(reply) => drop(reply.send(self.survey())),
             Event::Down { peer, number } => {
                 if self.links.get(&peer).is_some_and(|link| link.number == number) {
                     self.drop_link(&peer);
@@ -73,7 +72,7 @@ impl Driver {
 
     /// Offers a space to all peers.
     pub(super) fn offer_to_all(&mut self, space: SpaceId) {
-        self.leads.are_reported = false;
+        self.update_interest(space);
         for peer in self.links.keys().copied().collect::<Vec<_>>() {
             self.offer(&peer, space);
         }
@@ -153,6 +152,7 @@ impl Driver {
 
     /// Ends a space's sessions. Those peers then offer it again, which this node remembers.
     pub(super) fn withdraw(&mut self, space: SpaceId) {
+        self.set_interests(space, None, None);
         let max_tracked = self.spaces.len() + MAX_CLOSED;
         for peer in self.links.keys().copied().collect::<Vec<_>>() {
             self.end_session(&peer, space);

@@ -42,6 +42,7 @@ pub(crate) fn is_visible(mode: Mode, role: Option<Role>) -> bool {
 impl Driver {
     pub(super) fn on_presence_request(&mut self, space: SpaceId, request: PresenceRequest) {
         let Some(open) = self.spaces.get_mut(&space) else { return };
+        let was_listening = open.presence.is_some();
         match request {
             PresenceRequest::Listen(task) => {
                 open.presence = Some(Listening { listeners: Listeners::default(), task });
@@ -54,6 +55,9 @@ impl Driver {
                 let frames = open.presence.take().map(|listening| listening.listeners.stop());
                 self.send_presence(space, frames.unwrap_or_default());
             }
+        }
+        if self.spaces.get(&space).is_some_and(|open| open.presence.is_some() != was_listening) {
+            self.update_interest(space);
         }
     }
 

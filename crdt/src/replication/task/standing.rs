@@ -40,6 +40,11 @@ pub(super) struct Observers {
 }
 
 impl Observers {
+    /// Returns the most holders that anyone waits for in a space.
+    pub(super) fn most_awaited(&self, space: &SpaceId) -> usize {
+        self.waiters.get(space).into_iter().flatten().map(|it| it.nodes).max().unwrap_or(0)
+    }
+
     /// Ends the watches and waits of a space that is being closed.
     pub(super) fn leave(&mut self, space: &SpaceId) {
         self.standings.remove(space);
@@ -91,6 +96,7 @@ impl Driver {
         if self.observers.review_at.take_if(|at| *at <= now).is_some() {
             for space in mem::take(&mut self.observers.unreviewed) {
                 self.review(space);
+                self.update_interest(space);
             }
         }
     }

@@ -75,7 +75,8 @@ fn open(number: usize, disk: Disk, tips: impl IntoIterator<Item = EntryId>) -> R
     // A device that has written draws other feed ids after its restart.
     let mut seed = [u8::try_from(number).unwrap(); 32];
     seed[..8].copy_from_slice(&(disk.len() as u64).to_be_bytes());
-    let mut replica = Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap();
+    let mut replica =
+        Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap().asking();
     replica.handle(Time::ZERO, Input::Wall(WALL));
     replica
 }

@@ -1,9 +1,16 @@
 //! The card: a member's signed description of itself.
 
 use aether_core::{Domain, Hash, InvalidSignature, MeshId, PublicKey, SecretKey, Signature, wire};
-use minicbor::{Decode, Encode, bytes::ByteArray};
+use minicbor::{
+    Decode, Encode,
+    bytes::{ByteArray, ByteVec},
+};
 
 const CARD: Domain = Domain::new("aether 2026-11 roster card v1");
+const TAGS: Domain = Domain::new("aether 2027-01 roster tags v1");
+
+/// A card's incarnation and revision.
+pub(super) type Version = (u64, u64);
 
 const MAX_BODY: usize = 2048;
 const MAX_ADDRESSES: usize = 8;
@@ -54,7 +61,8 @@ impl Profile {
 /// signature covers the BLAKE3 hash, with context `aether 2026-11 roster card v1`, of the mesh id
 /// and the body. The body is hashed as received, so a later release's card with unknown keys still
 /// verifies and is forwarded intact. The body is a CBOR map: 0 key, 1 incarnation, 2 revision, 3
-/// leaving, 4 profile.
+/// leaving, 4 profile. A node that compares digests adds 5: the first 16 bytes of the hash of its
+/// tags, or no bytes if it has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Card {
     /// The node's incarnation, which increases with each start.
@@ -65,6 +73,7 @@ pub struct Card {
     pub profile: Profile,
     peer: PublicKey,
     leaving: bool,
+    tags_hash: Option<Vec<u8>>,
     body: Vec<u8>,
     signature: Signature,
 }
@@ -82,6 +91,8 @@ struct Body {
     leaving: bool,
     #[n(4)]
     profile: Profile,
+    #[n(5)]
+    tags_hash: Option<ByteVec>,
 }
 
 impl Card {
@@ -94,6 +105,17 @@ impl Card {
         leaving: bool,
         profile: Profile,
     ) -> Self {
+        Self::sign_with_tags(key, mesh, (incarnation, revision), leaving, profile, None)
+    }
+
+    pub(super) fn sign_with_tags(
+        key: &SecretKey,
+        mesh: &MeshId,
+        (incarnation, revision): Version,
+        leaving: bool,
+        profile: Profile,
+        tags_hash: Option<Vec<u8>>,
+    ) -> Self {
         let (peer, profile) = (key.public(), profile.bounded());
         let body = Body {
             peer: (*peer.as_bytes()).into(),
@@ -101,10 +123,11 @@ impl Card {
             revision,
             leaving,
             profile: profile.clone(),
+            tags_hash: tags_hash.clone().map(ByteVec::from),
         };
         let body = wire::to_cbor(&body);
         let signature = key.sign(&digest(mesh, &body));
-        Self { life: incarnation, revision, profile, peer, leaving, body, signature }
+        Self { life: incarnation, revision, profile, peer, leaving, tags_hash, body, signature }
     }
 
     /// Returns the owner's key.
@@ -117,6 +140,35 @@ impl Card {
         self.leaving
     }
 
+    /// Whether the owner compares digests and advertises tags. Earlier releases don't: they connect
+    /// to every member instead.
+    #[doc(hidden)]
+    pub const fn has_exchanges(&self) -> bool {
+        self.tags_hash.is_some()
+    }
+
+    pub(super) const fn version(&self) -> Version {
+        (self.life, self.revision)
+    }
+
+    /// Returns about how many bytes the card takes on the wire.
+    pub(super) const fn len(&self) -> usize {
+        self.body.len() + 72
+    }
+
+    pub(super) fn fingerprint(&self) -> u64 {
+        u64::from_be_bytes(*self.signature.as_bytes().first_chunk().expect("it has 64 bytes"))
+    }
+
+    /// Whether these are the encoded tags of the owner.
+    pub(super) fn names_tags(&self, tags: &[u8]) -> bool {
+        self.tags_hash == Some(tags_hash(tags))
+    }
+
+    pub(super) fn has_tags_of(&self, other: &Self) -> bool {
+        self.tags_hash == other.tags_hash
+    }
+
     /// Checks the signature and limits. Takes about 60 µs.
     pub fn verify(&self, mesh: &MeshId) -> Result<(), CardError> {
         if self.body.len() > MAX_BODY || self.profile.clone().bounded() != self.profile {
@@ -124,6 +176,10 @@ impl Card {
         }
         Ok(self.peer.verify(&digest(mesh, &self.body), &self.signature)?)
     }
+}
+
+pub(super) fn tags_hash(tags: &[u8]) -> Vec<u8> {
+    if tags.is_empty() { Vec::new() } else { TAGS.hash(tags).as_bytes()[..16].to_vec() }
 }
 
 fn digest(mesh: &MeshId, body: &[u8]) -> Hash {
@@ -149,7 +205,7 @@ impl<'b, C> Decode<'b, C> for Card {
         }
         let body = d.bytes()?;
         let signature = d.bytes()?.try_into().map_err(|_| malformed())?;
-        let Body { peer, incarnation, revision, leaving, profile } =
+        let Body { peer, incarnation, revision, leaving, profile, tags_hash } =
             wire::from_cbor(body).map_err(|_| malformed())?;
         Ok(Self {
             life: incarnation,
@@ -157,6 +213,7 @@ impl<'b, C> Decode<'b, C> for Card {
             profile,
             peer: PublicKey::from_bytes(peer.into()),
             leaving,
+            tags_hash: tags_hash.map(Vec::from),
             body: body.to_vec(),
             signature: Signature::from_bytes(signature),
         })

@@ -2,77 +2,109 @@
 //!
 //! Rule 1 of the [roster](super).
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use aether_core::PublicKey;
+use aether_core::{PublicKey, ring::Place};
 
-use super::{Card, CardError, Member, Output, Roster, Update};
+use super::{Card, CardError, Member, Output, Report, Roster, Update};
 
 impl Roster {
     pub(super) fn on_update(&mut self, from: PublicKey, update: Update) {
         match update {
             Update::Card(card) => self.on_card(from, card),
             Update::Suspect { peer, life: incarnation, revision } => {
-                self.on_suspect(PublicKey::from_bytes(peer.into()), incarnation, revision);
+                self.on_suspect(from, PublicKey::from_bytes(peer.into()), (incarnation, revision));
             }
         }
     }
 
     fn on_card(&mut self, from: PublicKey, card: Card) {
         let peer = card.peer();
-        if peer == self.me() || !self.is_newer(&card) {
+        let is_known = |known: &Member| card.version() <= known.card.version();
+        if peer == self.me() || self.members.get(&peer).is_some_and(is_known) {
+            return;
+        }
+        if self.dead.get(&peer).is_some_and(|dead| card.version() <= dead.version) {
+            if !card.is_leaving() {
+                self.tell_tombstone(from, peer);
+            }
             return;
         }
         // Only newer cards are verified, so a repeated card costs no signature check.
-        match card.verify(&self.mesh) {
-            Ok(()) => {}
+        match (self.verify)(&card, &self.mesh) {
+            Ok(()) if card.is_leaving() => self.on_farewell(from, card),
+            Ok(()) => self.list(from, card),
             // Don't penalize the sender: a later release may have higher limits.
-            Err(CardError::TooLarge) => return,
-            Err(CardError::Forged(_)) => {
-                self.outputs.push_back(Output::Forged { from });
-                return;
-            }
+            Err(CardError::TooLarge) => {}
+            Err(CardError::Forged(_)) => self.outputs.push_back(Output::Forged { from }),
         }
-        if card.is_leaving() {
-            self.add_tombstone(peer, (card.life, card.revision));
-            if self.members.remove(&peer).is_some() {
-                self.outputs.push_back(Output::Left { peer, farewell: true });
-                self.updates.push(Update::Card(card), self.config.max_members);
-            }
-            return;
+    }
+
+    fn on_farewell(&mut self, from: PublicKey, card: Card) {
+        let peer = card.peer();
+        self.add_tombstone(peer, card.version(), Some(card.clone()));
+        if self.members.remove(&peer).is_some() {
+            self.outputs.push_back(Output::Left { peer, farewell: true });
+            self.queue_news(Update::Card(card), from);
         }
-        if !self.members.contains_key(&peer) && self.members.len() >= self.config.max_members {
-            return;
-        }
-        self.dead.remove(&peer);
-        let latency = self.members.get(&peer).and_then(|known| known.latency);
-        let known = self.members.contains_key(&peer);
-        let member = Member {
-            card: card.clone(),
-            latency,
-            last_seen: self.now,
-            suspect_since: None,
-            suspicion_timeout: Duration::ZERO,
-        };
+    }
+
+    /// Adds a member, or replaces its card.
+    fn list(&mut self, from: PublicKey, card: Card) {
+        let peer = card.peer();
         if self.members.is_empty() {
             // There was no member to probe until now, so an overdue probe doesn't mean that the
             // timer fired late.
             self.next_probe = self.next_probe.max(self.now);
         }
+        let known = self.members.remove(&peer);
+        if known.is_none() && self.members.len() >= self.config.max_members {
+            return;
+        }
+        self.dead.remove(&peer);
+        let member = self.member(card.clone(), known.as_ref());
+        if known.as_ref().is_some_and(|known| !known.tags.is_empty() && member.tags.is_empty()) {
+            self.reports.push_back(Report::Tags { peer, tags: Arc::default() });
+        }
         self.members.insert(peer, member);
-        self.updates.push(Update::Card(card.clone()), self.config.max_members);
-        let output = if known { Output::Updated(card) } else { Output::Joined(card) };
-        self.outputs.push_back(output);
+        self.comparisons.changed = self.now;
+        self.comparisons.learned += 1;
+        self.queue_news(Update::Card(card.clone()), from);
+        let is_new_run = known.as_ref().is_none_or(|known| known.card.life != card.life);
+        if is_new_run && self.tags.is_some() && !card.has_exchanges() {
+            self.introduce(peer);
+        }
+        match known {
+            None => self.outputs.push_back(Output::Joined(card)),
+            // New tags have their own report.
+            Some(known)
+                if self.tags.is_some() && !is_new_run && known.card.profile == card.profile => {}
+            Some(_) => self.outputs.push_back(Output::Updated(card)),
+        }
     }
 
-    fn is_newer(&self, card: &Card) -> bool {
-        let peer = card.peer();
-        let version = (card.life, card.revision);
-        let newer = |known: (u64, u64)| version > known;
-        self.members.get(&peer).is_none_or(|known| newer((known.card.life, known.card.revision)))
-            && self
-                .dead
-                .get(&peer)
-                .is_none_or(|(incarnation, revision, _)| newer((*incarnation, *revision)))
+    /// Returns the state of a member with a new card. Its old tags count until the new ones arrive.
+    fn member(&self, card: Card, known: Option<&Member>) -> Member {
+        let has_none = !card.has_exchanges() || card.names_tags(&[]);
+        let is_same = known.is_some_and(|known| known.has_tags && known.card.has_tags_of(&card));
+        let kept = known.filter(|_| !has_none).map(|known| Arc::clone(&known.tags));
+        Member {
+            latency: known.and_then(|known| known.latency),
+            last_seen: self.now,
+            suspect_since: None,
+            suspicion_timeout: Duration::ZERO,
+            reported: None,
+            place: known.map_or_else(|| Place::of(&card.peer()), |known| known.place),
+            tags: kept.unwrap_or_default(),
+            has_tags: has_none || is_same,
+            card,
+        }
+    }
+
+    /// Sends a connected peer that can't ask for cards some of them.
+    fn introduce(&mut self, peer: PublicKey) {
+        if self.connected.contains(&peer) {
+            self.send_hello(peer, Vec::new());
+        }
     }
 }

@@ -1,8 +1,9 @@
-//! Roster messages and the updates piggybacked on them.
+//! Roster messages and the updates in them.
 
+use aether_core::PublicKey;
 use minicbor::{Decode, Encode, bytes::ByteArray};
 
-use super::Card;
+use super::{Card, card::Version};
 
 /// Maximum updates in one message.
 pub const MAX_UPDATES: usize = 16;
@@ -48,7 +49,7 @@ pub enum Message {
         updates: Vec<Update>,
     },
     /// The sender's signed membership card, followed by those of some other members. Sent on
-    /// connecting.
+    /// connecting, and with news.
     #[n(3)]
     Hello {
         /// Cards.
@@ -92,17 +93,35 @@ pub enum Update {
     },
 }
 
-mod news {
+impl Update {
+    pub(super) fn suspect(peer: PublicKey, (life, revision): Version) -> Self {
+        Self::Suspect { peer: (*peer.as_bytes()).into(), life, revision }
+    }
+
+    pub(super) fn has_card_of(updates: &[Self], peer: PublicKey) -> bool {
+        updates.iter().any(|update| matches!(update, Self::Card(card) if card.peer() == peer))
+    }
+
+    /// Returns the member that the update is about.
+    pub(super) fn subject(&self) -> PublicKey {
+        match self {
+            Self::Card(card) => card.peer(),
+            Self::Suspect { peer, .. } => PublicKey::from_bytes((*peer).into()),
+        }
+    }
+}
+
+pub(super) mod news {
     //! The wire encoding of updates.
 
     use minicbor::{Decode as _, Decoder, Encode as _, Encoder};
 
-    use super::{MAX_UPDATES, Update};
+    use super::{super::exchange::MAX_SENT, MAX_UPDATES, Update};
 
     /// Number of update kinds in this release.
     const KINDS: u32 = 2;
 
-    pub(super) fn encode<C, W: minicbor::encode::Write>(
+    pub(crate) fn encode<C, W: minicbor::encode::Write>(
         updates: &[Update],
         e: &mut Encoder<W>,
         context: &mut C,
@@ -114,6 +133,21 @@ mod news {
         d: &mut Decoder<'b>,
         context: &mut C,
     ) -> Result<Vec<Update>, minicbor::decode::Error> {
+        decode_up_to(MAX_UPDATES, d, context)
+    }
+
+    pub(crate) fn decode_many<'b, C>(
+        d: &mut Decoder<'b>,
+        context: &mut C,
+    ) -> Result<Vec<Update>, minicbor::decode::Error> {
+        decode_up_to(MAX_SENT, d, context)
+    }
+
+    fn decode_up_to<'b, C>(
+        max: usize,
+        d: &mut Decoder<'b>,
+        context: &mut C,
+    ) -> Result<Vec<Update>, minicbor::decode::Error> {
         let count = d.array()?.ok_or_else(|| {
             minicbor::decode::Error::message("expected a definite-length array of updates")
         })?;
@@ -121,7 +155,7 @@ mod news {
         for _ in 0..count {
             let mut ahead = d.probe();
             ahead.array()?;
-            if ahead.u32()? < KINDS && updates.len() < MAX_UPDATES {
+            if ahead.u32()? < KINDS && updates.len() < max {
                 updates.push(Update::decode(d, context)?);
             } else {
                 d.skip()?;

@@ -8,6 +8,9 @@ use aether_core::{PublicKey, Time};
 
 use super::{Member, Message, Roster, Update};
 
+/// One in this many pings to a member that can't compare digests carries a card.
+const PINGS_PER_CARD: u64 = 4;
+
 /// An outstanding ping.
 #[derive(Debug)]
 pub(super) struct Probe {
@@ -41,7 +44,30 @@ impl Roster {
         }
     }
 
-    pub(super) fn next_in_round(&mut self) -> Option<PublicKey> {
+    /// Returns the target of the next regular probe.
+    pub(super) fn next_target(&mut self) -> Option<PublicKey> {
+        if !self.is_crowded() {
+            return self.next_in_round();
+        }
+        // Either end's probe shows both that the link works, so they share the work.
+        let idle = self
+            .connected_members()
+            .filter(|(peer, member)| member.suspect_since.is_none() && !self.is_probing(peer));
+        let stalest = idle.min_by_key(|(_, member)| (member.latency.is_some(), member.last_seen));
+        stalest.map(|(peer, _)| *peer)
+    }
+
+    fn is_probing(&self, peer: &PublicKey) -> bool {
+        self.probes.values().any(|probe| probe.target == *peer)
+    }
+
+    pub(super) fn probe_soon(&mut self, peer: PublicKey) {
+        if self.members.contains_key(&peer) && !self.urgent.contains(&peer) {
+            self.urgent.push_back(peer);
+        }
+    }
+
+    fn next_in_round(&mut self) -> Option<PublicKey> {
         loop {
             if self.round.is_empty() {
                 self.round = self.members.keys().copied().collect();
@@ -60,9 +86,8 @@ impl Roster {
     /// Picks a random suspect that isn't being probed. Suspects are probed on a separate schedule,
     /// so that a large number of them doesn't delay the detection of other failures.
     pub(super) fn next_suspect(&mut self) -> Option<PublicKey> {
-        let probed = |peer| self.probes.values().any(|probe| probe.target == peer);
         let waits = |(peer, member): (&PublicKey, &Member)| {
-            (member.suspect_since.is_some() && !probed(*peer)).then_some(*peer)
+            (member.suspect_since.is_some() && !self.is_probing(peer)).then_some(*peer)
         };
         let suspects: Vec<PublicKey> = self.members.iter().filter_map(waits).collect();
         let at = self.random_below(suspects.len());
@@ -70,7 +95,7 @@ impl Roster {
     }
 
     pub(super) fn probe(&mut self, target: PublicKey) {
-        if self.probes.values().any(|probe| probe.target == target) {
+        if self.is_probing(&target) {
             return;
         }
         let number = self.number();
@@ -80,13 +105,11 @@ impl Roster {
         self.probes.insert(number, probe);
         // Send the suspicion directly to the suspect, so that it can refute it.
         let suspicion = self.members.get(&target).and_then(|member| {
-            member.suspect_since.map(|_| Update::Suspect {
-                peer: (*target.as_bytes()).into(),
-                life: member.card.life,
-                revision: member.card.revision,
-            })
+            let since = member.suspect_since.or(member.reported);
+            since.map(|_| Update::suspect(target, member.card.version()))
         });
-        let card = self.updates.is_card_due(self.members.len()).then(|| self.random_card());
+        let is_card_due = !self.exchanges_with(&target) && number.is_multiple_of(PINGS_PER_CARD);
+        let card = is_card_due.then(|| self.random_card());
         let updates = [card, suspicion].into_iter().flatten().collect();
         self.send(target, Message::Ping { number, updates });
     }
@@ -132,8 +155,7 @@ impl Roster {
 
     fn helpers(&mut self, target: PublicKey) -> Vec<PublicKey> {
         let healthy = |(key, member): (&PublicKey, &Member)| {
-            let is_near = !self.is_crowded() || self.connected.contains(key);
-            (*key != target && is_near && member.suspect_since.is_none()).then_some(*key)
+            (*key != target && self.is_near(key) && member.suspect_since.is_none()).then_some(*key)
         };
         let mut others: Vec<PublicKey> = self.members.iter().filter_map(healthy).collect();
         let mut helpers = Vec::new();
@@ -154,8 +176,7 @@ impl Roster {
         let now = self.now;
         self.local_health = self.local_health.saturating_sub(1);
         if let Some(member) = self.members.get_mut(&probe.target) {
-            member.suspect_since = None;
-            member.last_seen = now;
+            member.hear(now);
             if from == probe.target {
                 let sample = now.since(probe.sent);
                 // RFC 6298's smoothing: one eighth of the new sample.
@@ -167,7 +188,7 @@ impl Roster {
 
     pub(super) fn on_ping_for(&mut self, requester: PublicKey, number: u64, target: PublicKey) {
         let has_capacity = self.indirect.len() < self.config.max_members;
-        if target == self.me() || !self.members.contains_key(&target) || !has_capacity {
+        if !self.members.contains_key(&target) || !self.is_near(&target) || !has_capacity {
             return;
         }
         let ours = self.number();

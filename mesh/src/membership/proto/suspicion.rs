@@ -2,98 +2,162 @@
 //!
 //! Rules 3 and 4 of the [roster](super).
 
-use std::time::Duration;
+use std::{mem, time::Duration};
 
-use aether_core::PublicKey;
+use aether_core::{PublicKey, Time};
 
-use super::{Output, Roster, Update};
+use super::{
+    Card, Exchange, MAX_UPDATES, Message, Output, Report, Roster, Update, card::Version,
+    exchange::MAX_SENT,
+};
+
+/// The most by which the number of members multiplies the suspicion timeout. News is passed on at
+/// once, so a refutation takes little longer among thousands than among fifty.
+const MAX_SCALE: u32 = 3;
+
+/// What remains of a removed member.
+#[derive(Debug)]
+pub(super) struct Tombstone {
+    pub(super) version: Version,
+    since: Time,
+    farewell: Option<Card>,
+}
 
 impl Roster {
     pub(super) fn suspect(&mut self, peer: PublicKey) {
-        let now = self.now;
         let Some(member) = self.members.get_mut(&peer) else { return };
-        if member.suspect_since.is_none() {
-            member.suspect_since = Some(now);
+        if member.suspect_since.is_some() {
+            return;
+        }
+        member.suspect_since = Some(member.reported.unwrap_or(self.now));
+        if member.reported.is_none() {
             member.suspicion_timeout = Duration::ZERO;
-            let (incarnation, revision) = (member.card.life, member.card.revision);
-            let suspicion =
-                Update::Suspect { peer: (*peer.as_bytes()).into(), life: incarnation, revision };
-            self.updates.push(suspicion, self.config.max_members);
+            let suspicion = Update::suspect(peer, member.card.version());
+            self.queue_news(suspicion, self.me());
         }
     }
 
     fn suspicion_timeout(&self) -> Duration {
-        let scale = (self.members.len() + 1).ilog2().max(1);
-        self.scaled(self.config.probe_interval * self.config.suspicion * scale.div_ceil(2))
+        let scale = (self.members.len() + 1).ilog2().div_ceil(2).clamp(1, MAX_SCALE);
+        self.scaled(self.config.probe_interval * self.config.suspicion * scale)
     }
 
+    /// Removes the suspects whose time is up, and probes those that only others have suspected.
     pub(super) fn remove_dead(&mut self) {
-        let (now, timeout) = (self.now, self.suspicion_timeout());
+        let timeout = self.suspicion_timeout();
         let mut gone = Vec::new();
         for (peer, member) in &mut self.members {
-            let Some(since) = member.suspect_since else { continue };
+            let Some(since) = member.suspect_since.or(member.reported) else { continue };
             // Our local health recovers as soon as we reach some peers again after a partition.
             // That must not shorten the timeout for the peers that we haven't reached yet.
             member.suspicion_timeout = member.suspicion_timeout.max(timeout);
-            if now >= since + member.suspicion_timeout {
-                gone.push(*peer);
+            if self.now >= since + member.suspicion_timeout {
+                gone.push((*peer, member.suspect_since.is_some()));
             }
         }
-        for peer in gone {
-            if let Some(member) = self.members.remove(&peer) {
-                self.add_tombstone(peer, (member.card.life, member.card.revision));
+        for (peer, has_failed_probe) in gone {
+            if !has_failed_probe {
+                self.probe(peer);
+            } else if let Some(member) = self.members.remove(&peer) {
+                self.add_tombstone(peer, member.card.version(), None);
                 self.outputs.push_back(Output::Left { peer, farewell: false });
             }
         }
     }
 
-    pub(super) fn add_tombstone(&mut self, peer: PublicKey, (incarnation, revision): (u64, u64)) {
+    pub(super) fn add_tombstone(
+        &mut self,
+        peer: PublicKey,
+        version: Version,
+        farewell: Option<Card>,
+    ) {
         if self.dead.len() >= self.config.max_dead {
-            let oldest = self.dead.iter().min_by_key(|(_, (_, _, since))| *since);
+            let oldest = self.dead.iter().min_by_key(|(_, dead)| dead.since);
             if let Some(oldest) = oldest.map(|(peer, _)| *peer) {
                 self.dead.remove(&oldest);
             }
         }
-        self.dead.insert(peer, (incarnation, revision, self.now));
+        self.dead.insert(peer, Tombstone { version, since: self.now, farewell });
+        self.comparisons.changed = self.now;
         self.probes.retain(|_, probe| probe.target != peer);
     }
 
-    pub(super) fn on_suspect(&mut self, peer: PublicKey, incarnation: u64, revision: u64) {
-        if peer == self.me() {
-            self.on_suspected(incarnation, revision);
+    /// Tells a peer that still lists a removed member why this node doesn't. The member refutes
+    /// that if it is alive, and otherwise the peer removes it too.
+    pub(super) fn tell_tombstone(&mut self, to: PublicKey, peer: PublicKey) {
+        if let Some(dead) = self.dead.get(&peer).filter(|_| to != peer) {
+            let farewell = dead.farewell.clone().map(Update::Card);
+            self.replies.push(farewell.unwrap_or(Update::suspect(peer, dead.version)));
+        }
+    }
+
+    /// Sends the updates that correct what a peer has just said.
+    pub(super) fn send_replies(&mut self, to: PublicKey) {
+        let mut updates = mem::take(&mut self.replies);
+        if updates.is_empty() {
             return;
         }
-        let Some(member) = self.members.get(&peer) else { return };
-        let current = (member.card.life, member.card.revision) == (incarnation, revision);
-        if current && !self.urgent.contains(&peer) && self.urgent.len() < self.config.max_members {
-            self.urgent.push_back(peer);
+        if self.exchanges_with(&to) {
+            updates.truncate(MAX_SENT);
+            self.send_exchange(to, Exchange { updates, ..Exchange::default() });
+            return;
+        }
+        for updates in updates.chunks(MAX_UPDATES).map(<[Update]>::to_vec) {
+            self.outputs.push_back(Output::Send { to, message: Message::Hello { updates } });
+        }
+    }
+
+    pub(super) fn on_suspect(&mut self, from: PublicKey, peer: PublicKey, version: Version) {
+        if peer == self.me() {
+            return self.on_suspected(version);
+        }
+        let is_near = self.is_near(&peer);
+        let Some(member) = self.members.get_mut(&peer) else { return };
+        if version < member.card.version() {
+            self.replies.push(Update::Card(member.card.clone()));
+        }
+        if version != member.card.version() || member.suspect_since.or(member.reported).is_some() {
+            return;
+        }
+        member.reported = Some(self.now);
+        member.suspicion_timeout = Duration::ZERO;
+        self.queue_news(Update::suspect(peer, version), from);
+        if is_near {
+            self.probe_soon(peer);
         }
     }
 
     /// Refutes a suspicion of this node. A suspicion of a version later than our own card is bogus
     /// and is ignored, since refuting it would let an attacker exhaust our revision numbers.
-    fn on_suspected(&mut self, incarnation: u64, revision: u64) {
-        let ours = (self.card.life, self.card.revision);
-        if (incarnation, revision) == ours && !self.card.is_leaving() {
+    fn on_suspected(&mut self, version: Version) {
+        let ours = self.card.version();
+        if version == ours && !self.card.is_leaving() {
             self.revise_card(false, self.card.profile.clone());
-        } else if (incarnation, revision) < ours {
-            self.updates.push(Update::Card(self.card.clone()), self.config.max_members);
+            if self.tags.is_some() {
+                self.reports.push_back(Report::Refuted);
+            }
+        }
+        if version <= ours {
+            self.replies.push(Update::Card(self.card.clone()));
         }
     }
 
     /// Marks the sender as alive. A removed or unknown sender is told that it is suspected, so that
     /// it replies with a current card.
-    pub(super) fn mark_alive(&mut self, from: PublicKey) {
+    pub(super) fn mark_alive(&mut self, from: PublicKey, has_sent_card: bool) {
         self.last_received = self.now;
         if let Some(member) = self.members.get_mut(&from) {
-            member.last_seen = self.now;
-            member.suspect_since = None;
+            member.hear(self.now);
         } else if self.members.len() < self.config.max_members {
+            let dead = self.dead.get(&from);
+            // The answer would be the same card again, without end.
+            if dead.map_or(has_sent_card, |dead| dead.farewell.is_some()) {
+                return;
+            }
             // An unknown sender is suspected at incarnation 0, so that any card it sends counts as
             // a refutation.
-            let (incarnation, revision, _) = self.dead.get(&from).copied().unwrap_or_default();
-            let peer = (*from.as_bytes()).into();
-            self.send_hello(from, vec![Update::Suspect { peer, life: incarnation, revision }]);
+            let version = dead.map(|dead| dead.version).unwrap_or_default();
+            self.send_hello(from, vec![Update::suspect(from, version)]);
         }
     }
 }

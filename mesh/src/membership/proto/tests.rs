@@ -1,4 +1,5 @@
 mod cards;
+mod exchange;
 mod probes;
 mod suspicion;
 mod updates;
@@ -83,6 +84,7 @@ impl Fixture {
             fixture.says(n, hello([Update::Card(card(n, 1))]));
             fixture.answering.insert(peer(n));
         }
+        fixture.roster.updates = Updates::default();
         fixture.outputs.clear();
         fixture
     }
@@ -187,15 +189,13 @@ impl Fixture {
         })
     }
 
-    /// Returns the updates piggybacked on the ack to a ping from member `n`.
-    fn updates_for(&mut self, n: u8) -> Vec<Update> {
-        self.outputs.clear();
-        self.says(n, Message::Ping { number: 1, updates: vec![] });
-        let sent = self.sent().into_iter();
-        let mut acks = sent.filter_map(|(_, message)| match message {
-            Message::Ack { number: 1, updates } => Some(updates),
+    /// Waits for the next batch of news. Returns all updates of the hellos sent since the last call.
+    fn news(&mut self) -> Vec<Update> {
+        self.pass_ms(50);
+        let hellos = self.take(|output| match output {
+            Output::Send { message: Message::Hello { updates }, .. } => Some(updates.clone()),
             _ => None,
         });
-        acks.next().expect("a ping is answered")
+        hellos.concat()
     }
 }

@@ -1,8 +1,8 @@
 //! Configuration, inputs, outputs and member state of the roster.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use aether_core::{PublicKey, Time};
+use aether_core::{PublicKey, Time, ring::Place};
 
 use super::{Card, Message, Profile};
 
@@ -17,8 +17,7 @@ pub struct Config {
     pub indirect: usize,
     /// Minimum suspicion timeout, in probe intervals. The timeout grows with the number of members.
     pub suspicion: u32,
-    /// Retransmission multiplier: an update is sent this many times for each doubling of the member
-    /// count.
+    /// About how many members each node passes an update on to.
     pub retransmit: u32,
     /// Maximum members listed.
     pub max_members: usize,
@@ -55,7 +54,7 @@ pub enum Input {
         /// The peer.
         peer: PublicKey,
     },
-    /// The last connection to a peer closed. The peer is probed next.
+    /// The last connection to a peer closed. In a small mesh, the peer is probed next.
     Disconnected {
         /// The peer.
         peer: PublicKey,
@@ -109,4 +108,20 @@ pub struct Member {
     pub suspect_since: Option<Time>,
     /// Time from suspicion to removal. Never decreases during one suspicion.
     pub(super) suspicion_timeout: Duration,
+    /// When another node reported a suspicion that hasn't been refuted.
+    pub(super) reported: Option<Time>,
+    pub(super) place: Place,
+    /// The latest tags that have arrived.
+    pub(super) tags: Arc<[u32]>,
+    /// Whether those are the ones that the card names.
+    pub(super) has_tags: bool,
+}
+
+impl Member {
+    /// Records a sign of life.
+    pub(super) const fn hear(&mut self, now: Time) {
+        self.last_seen = now;
+        self.suspect_since = None;
+        self.reported = None;
+    }
 }

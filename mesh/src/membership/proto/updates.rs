@@ -1,63 +1,118 @@
-//! The queue of updates to piggyback on outgoing messages.
+//! Passing news on, to the nearest connected members on a few rings.
+//!
+//! Rule 6 of the [roster](super).
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
 
-use aether_core::PublicKey;
+use aether_core::{PublicKey, Time, ring};
 
-use super::Update;
+use super::{Exchange, MAX_UPDATES, Message, Output, Roster, Update, exchange::MAX_SENT};
 
-/// For this many passes over the members after a change, each ping carries a random card.
-const ROUNDS_AFTER_CHANGE: usize = 8;
-/// Later, one in this many does. A card is many times the size of a ping.
-const PINGS_PER_CARD: usize = 8;
+/// The least time between two batches of news.
+const BATCH_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Pending updates, at most one per member, with their transmission counts.
+/// The news that waits for the next batch, by the member that it is about.
 #[derive(Debug, Default)]
 pub(super) struct Updates {
-    pending: BTreeMap<PublicKey, (u32, Update)>,
-    /// The number of pings since the last update was queued.
-    quiet_pings: usize,
+    pub(super) pending: BTreeMap<PublicKey, News>,
+    next_batch: Time,
+}
+
+#[derive(Debug)]
+pub(super) struct News {
+    update: Update,
+    /// Whether the member's tags go with it.
+    has_tags: bool,
+    /// The peer that told it, and so needn't hear it.
+    from: PublicKey,
 }
 
 impl Updates {
-    /// Queues an update, replacing any for the same member. Beyond `max` updates, the most
-    /// transmitted one is dropped.
-    pub(super) fn push(&mut self, update: Update, max: usize) {
-        let about = match &update {
-            Update::Card(card) => card.peer(),
-            Update::Suspect { peer, .. } => PublicKey::from_bytes((*peer).into()),
-        };
-        self.pending.insert(about, (0, update));
-        self.quiet_pings = 0;
-        if self.pending.len() > max.max(1) {
-            let most = self.pending.iter().max_by_key(|(_, (sent, _))| *sent);
-            if let Some(most) = most.map(|(about, _)| *about) {
-                self.pending.remove(&most);
-            }
+    /// Queues an update, in place of any about the same member. Beyond `max`, it is dropped.
+    pub(super) fn push(&mut self, update: Update, from: PublicKey, max: usize) {
+        let about = update.subject();
+        let earlier = self.pending.remove(&about);
+        if self.pending.len() < max.max(1) {
+            let has_tags = earlier.is_some_and(|earlier| earlier.has_tags);
+            self.pending.insert(about, News { update, has_tags, from });
         }
     }
 
-    /// Counts a ping, and returns whether it should carry a random card.
-    pub(super) const fn is_card_due(&mut self, members: usize) -> bool {
-        self.quiet_pings = self.quiet_pings.saturating_add(1);
-        self.quiet_pings <= ROUNDS_AFTER_CHANGE * members
-            || self.quiet_pings.is_multiple_of(PINGS_PER_CARD)
+    /// Sends a member's tags with the update that waits.
+    pub(super) fn add_tags(&mut self, about: &PublicKey) {
+        if let Some(news) = self.pending.get_mut(about) {
+            news.has_tags = true;
+        }
     }
 
-    /// Returns the `count` least transmitted updates. Each is dropped after `limit` sends.
-    pub(super) fn take(&mut self, count: usize, limit: u32) -> Vec<Update> {
-        let mut order: Vec<(u32, PublicKey)> =
-            self.pending.iter().map(|(about, (sent, _))| (*sent, *about)).collect();
-        order.sort_unstable();
-        let mut taken = Vec::new();
-        for (_, about) in order.into_iter().take(count) {
-            let Some((sent, update)) = self.pending.get_mut(&about) else { continue };
-            taken.push(update.clone());
-            *sent += 1;
-            if *sent >= limit {
-                self.pending.remove(&about);
+    pub(super) fn due(&self) -> Option<Time> {
+        (!self.pending.is_empty()).then_some(self.next_batch)
+    }
+}
+
+impl Roster {
+    pub(super) fn queue_news(&mut self, update: Update, from: PublicKey) {
+        self.updates.push(update, from, self.config.max_members);
+    }
+
+    /// Sends the news that waits, if a batch is due.
+    pub(super) fn spread_news(&mut self) {
+        if self.updates.due().is_none_or(|due| due > self.now) {
+            return;
+        }
+        self.updates.next_batch = self.now + BATCH_INTERVAL;
+        let pending = mem::take(&mut self.updates.pending);
+        for to in self.listeners() {
+            let is_news = |news: &&News| {
+                let is_own_card = matches!(&news.update, Update::Card(card) if card.peer() == to);
+                news.from != to && !is_own_card
+            };
+            let news: Vec<&News> = pending.values().filter(is_news).collect();
+            self.tell(to, &news);
+        }
+    }
+
+    fn tell(&mut self, to: PublicKey, news: &[&News]) {
+        let updates = |news: &[&News]| news.iter().map(|news| news.update.clone()).collect();
+        if !self.exchanges_with(&to) {
+            for some in news.chunks(MAX_UPDATES) {
+                let message = Message::Hello { updates: updates(some) };
+                self.outputs.push_back(Output::Send { to, message });
+            }
+            return;
+        }
+        for some in news.chunks(MAX_SENT) {
+            let tagged = some.iter().filter(|news| news.has_tags).map(|news| news.update.subject());
+            let tags = self.tag_lists(tagged);
+            self.send_exchange(
+                to,
+                Exchange { updates: updates(some), tags, ..Exchange::default() },
+            );
+        }
+    }
+
+    /// Returns the members that news goes to. One that doesn't exchange may be slow to pass news
+    /// on, so the next one behind it is told too.
+    fn listeners(&self) -> BTreeSet<PublicKey> {
+        let mut near: Vec<_> = self.connected_members().collect();
+        if near.is_empty() && !self.is_crowded() {
+            near = self.members.iter().collect();
+        }
+        let mut listeners = BTreeSet::new();
+        for side in ring::sides(0..self.config.retransmit.div_ceil(2).max(1) as usize) {
+            near.sort_by_key(|(_, member)| self.place.distance(&member.place, side));
+            for (key, member) in &near {
+                listeners.insert(**key);
+                let is_reliable = self.exchanges_with(key) || self.tags.is_none();
+                if is_reliable && member.suspect_since.is_none() && member.reported.is_none() {
+                    break;
+                }
             }
         }
-        taken
+        listeners
     }
 }

@@ -45,18 +45,17 @@ impl Network {
             let is_banned = public_key(&peer).is_some_and(|key| self.budget.is_banned(&key));
             if !is_banned {
                 self.allow_peer(peer);
-                self.dial();
             }
         }
     }
 
     fn deny_peer(&mut self, peer: PeerId) {
-        self.dialer.ban(peer);
+        self.planner.contacts_mut().ban(peer);
         self.swarm.behaviour_mut().guards.blocked.block_peer(peer);
     }
 
     fn allow_peer(&mut self, peer: PeerId) {
-        self.dialer.unban(&peer);
+        self.planner.contacts_mut().unban(&peer);
         self.swarm.behaviour_mut().guards.blocked.unblock_peer(peer);
     }
 }

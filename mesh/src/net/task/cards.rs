@@ -58,24 +58,34 @@ impl Network {
         discovery::scope(address) >= least
     }
 
-    pub(super) fn on_card(&mut self, peer: PublicKey, incarnation: u64, addresses: Vec<String>) {
-        let peer = peer_id(&peer);
+    pub(super) fn on_roster(&mut self, change: RosterChange) {
+        match change {
+            RosterChange::Card { peer, incarnation, addresses, admits, is_earlier } => {
+                if let Some(admission) = self.admission.as_ref().filter(|_| admits) {
+                    admission.on_admin_announced(peer);
+                }
+                self.on_card(planner::Listing { key: peer, is_earlier }, &addresses);
+                self.on_incarnation(peer_id(&peer), incarnation);
+            }
+            RosterChange::Tags { peer, tags } => self.planner.on_tags(&peer_id(&peer), tags),
+            RosterChange::Left { peer, farewell } => {
+                self.planner.on_left(peer_id(&peer), farewell);
+                self.remove_route(&peer_id(&peer));
+            }
+        }
+    }
+
+    fn on_card(&mut self, listing: planner::Listing, addresses: &[String]) {
+        let peer = peer_id(&listing.key);
         let addresses = addresses.iter().filter_map(|address| address.parse().ok());
-        let mut addresses = Vec::from_iter(discovery::one_per_relay(addresses));
+        let mut addresses = discovery::one_per_relay(addresses);
         addresses.retain(|address| self.is_routable(address));
         for address in &addresses {
             self.on_peer_address(address);
-            self.dialer.add_address(peer, address.clone());
+            self.planner.contacts_mut().add_address(peer, address.clone());
         }
-        let is_new = self.healer.on_listed(peer);
+        let is_new = self.planner.on_listed(self.clock.now(), peer, listing);
         self.add_route(peer, addresses, is_new);
-        self.on_incarnation(peer, incarnation);
-        self.dial();
-    }
-
-    pub(super) fn on_left(&mut self, peer: PeerId, farewell: bool) {
-        self.healer.on_left(peer, farewell);
-        self.remove_route(&peer);
     }
 
     /// Forces a restarted peer to reconnect. After a crash, the peer reconnects before QUIC times
@@ -99,6 +109,6 @@ impl Network {
     pub(super) fn reset_peer(&mut self, peer: PeerId, why: &str) {
         tracing::debug!(%peer, why, "closing all connections to reset the peer's state");
         let _ = self.swarm.disconnect_peer_id(peer);
-        self.dialer.defer(peer, self.clock.now() + REDIAL_DELAY);
+        self.planner.contacts_mut().defer(peer, self.clock.now() + REDIAL_DELAY);
     }
 }

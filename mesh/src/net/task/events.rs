@@ -144,10 +144,9 @@ impl Network {
         for (peer, address) in found {
             let bare = discovery::split_peer(address).0;
             if self.is_routable(&bare) {
-                self.dialer.add_address(peer, bare);
+                self.planner.contacts_mut().add_address(peer, bare);
             }
         }
-        self.dial();
     }
 
     fn on_rendezvous(&mut self, event: rendezvous::client::Event) {
@@ -191,15 +190,18 @@ impl Network {
         });
         let (now, is_relayed) = (link.since, link.relayed);
         state.connections.insert(id, link);
-        match endpoint {
-            ConnectedPoint::Dialer { address, .. } => self.dialer.on_dial_succeeded(address, peer),
+        let dialed = match endpoint {
+            ConnectedPoint::Dialer { address, .. } => {
+                Some(discovery::split_peer(address.clone()).0)
+            }
             // Check that the older connections are still alive. Skip relayed ones if the new
             // connection is direct, since that is a normal upgrade.
             ConnectedPoint::Listener { .. } => {
                 self.probe(peer, |old| now >= old.since + SETTLE && (is_relayed || !old.relayed));
+                None
             }
-        }
-        self.dialer.on_connected(peer);
+        };
+        self.planner.on_connected(now, peer, dialed.as_ref());
         self.on_tcp_dial_ended(peer, id);
         self.notify_access(AccessEvent::Connected { peer: key });
     }
@@ -212,7 +214,7 @@ impl Network {
         }
         let Some(state) = self.peers.remove(&peer) else { return };
         self.swarm.behaviour_mut().gossip.remove_explicit_peer(&peer);
-        self.dialer.on_disconnected(peer);
+        self.planner.on_disconnected(self.clock.now(), peer);
         self.relays.on_disconnected(&peer);
         let key = state.key;
         self.notify_access(AccessEvent::Disconnected { peer: key });
@@ -225,7 +227,6 @@ impl Network {
             self.to_roster.send(RosterEvent::Disconnected { peer: key });
             self.to_services.send(ServicesEvent::Disconnected { peer: key });
         }
-        self.dial();
     }
 
     fn on_dial_failed(&mut self, peer: Option<PeerId>, error: &DialError) {
@@ -238,7 +239,7 @@ impl Network {
         }
         self.record_dial_failure(peer, error);
         if let Some(peer) = peer {
-            self.dialer.on_dial_failed(self.clock.now(), peer);
+            self.planner.on_dial_failed(self.clock.now(), peer);
         }
     }
 
@@ -253,7 +254,7 @@ impl Network {
         for (address, error) in errors {
             if let TransportError::Other(error) = error
                 && let Some(found) = WrongPeer::of(error)
-                && self.dialer.on_wrong_peer(&peer, found)
+                && self.planner.contacts_mut().on_wrong_peer(&peer, found)
             {
                 let address = discovery::split_peer(address.clone()).0;
                 tracing::warn!(
@@ -322,7 +323,7 @@ impl Network {
                 self.swarm.behaviour_mut().kad.add_address(&peer, bare.clone());
                 self.address_book.insert(peer, &bare);
             }
-            self.dialer.add_address(peer, bare);
+            self.planner.contacts_mut().add_address(peer, bare);
         }
         self.on_listen_addresses(peer, &info.listen_addrs);
         self.test_own_address(&info.observed_addr);

@@ -77,7 +77,7 @@ impl Network {
 
     /// Resets backoffs, since failed dials may succeed now.
     fn on_network_changed(&mut self) {
-        self.dialer.reset_backoff();
+        self.planner.contacts_mut().reset_backoff();
         self.relays.reset_backoff();
         self.on_addresses();
     }
@@ -121,7 +121,7 @@ impl Network {
         self.peers.iter().any(|(peer, state)| {
             state.connections.values().any(|link| {
                 let is_inbound = !link.dialed && !link.relayed && !link.punched;
-                let is_known = self.dialer.addresses(peer).contains(&link.address);
+                let is_known = self.planner.contacts().addresses(peer).contains(&link.address);
                 is_inbound && !is_known && discovery::scope(&link.address) == Scope::Global
             })
         })
@@ -249,6 +249,15 @@ impl Network {
         self.config.preset.is_internet().then_some(nat)
     }
 
+    /// Whether this node may have sent packets to `peer` recently, including hole punching attempts
+    /// and packets sent before a restart. False if the peer is unknown, or if no known node could
+    /// have relayed between this node and the peer.
+    fn may_have_dialed(&self, peer: &PeerId) -> bool {
+        let contacts = self.planner.contacts();
+        let mut known = contacts.peers().flat_map(|peer| contacts.addresses(&peer));
+        contacts.knows(peer) && known.any(|address| !discovery::is_relayed(address))
+    }
+
     /// Builds the state of a new connection.
     pub(super) fn new_link(&self, peer: &PeerId, endpoint: &ConnectedPoint) -> Link {
         let address = endpoint.get_remote_address().clone();
@@ -258,7 +267,7 @@ impl Network {
         };
         // All addresses of a peer are dialed concurrently, with a 250 ms head start for QUIC.
         let is_tcp = matches!(PathKind::of(&address), Some(PathKind::Tcp | PathKind::Https));
-        let known = self.dialer.addresses(peer).iter();
+        let known = self.planner.contacts().addresses(peer).iter();
         let has_quic = known.map(PathKind::of).any(|kind| kind == Some(PathKind::Udp));
         let uses_quic =
             self.peers.get(peer).is_some_and(|state| state.connections.values().any(Link::is_quic));
@@ -272,7 +281,7 @@ impl Network {
             unsolicited: is_inward
                 && is_from_outside
                 && !was_relayed
-                && !self.dialer.may_have_dialed(peer),
+                && !self.may_have_dialed(peer),
             probed: None,
             rtt: None,
             answered: None,
@@ -385,6 +394,13 @@ impl Network {
     pub(super) fn listen_through_relays(&mut self) {
         let now = self.clock.now();
         let is_public = self.is_reached_by_all() || !self.config.preset.is_internet();
+        let is_seeking = !is_public && self.relays.are_too_few();
+        let interest = Interest {
+            is_advertised: self.is_relay(),
+            idle: self.relays.refusing().collect(),
+            ..Interest::participant(if is_seeking { Interest::<PeerId>::FEW } else { 0 })
+        };
+        self.set_interest(planning::relay_subject(), Some(interest));
         for listener in self.relays.surplus(is_public) {
             self.swarm.remove_listener(listener);
         }

@@ -6,7 +6,11 @@ use super::*;
 use crate::{common::proto::budget::Channel, metrics::Reason, net::gossipsub::topic_score};
 
 impl Network {
-    pub(super) fn join(&mut self, topic: TopicId) {
+    pub(super) fn join(&mut self, topic: TopicId, is_everyones: bool) {
+        if !is_everyones {
+            let interest = Interest::participant(Interest::<PeerId>::FEW);
+            self.set_interest(topic_subject(&topic), Some(interest));
+        }
         let name = IdentTopic::new(topic.gossip_name());
         self.topics.insert(name.hash(), topic);
         let gossip = &mut self.swarm.behaviour_mut().gossip;
@@ -32,6 +36,8 @@ impl Network {
         let name = IdentTopic::new(topic.gossip_name());
         self.swarm.behaviour_mut().gossip.unsubscribe(&name);
         self.topics.remove(&name.hash());
+        self.set_interest(topic_subject(&topic), None);
+        self.carrying.on_left(&topic);
         for peer in self.peers.values_mut() {
             peer.topics.remove(&topic);
         }
@@ -130,6 +136,10 @@ impl Network {
             self.report_verdict(id, from, Verdict::Ignore);
         }
     }
+}
+
+pub(super) fn topic_subject(topic: &TopicId) -> Subject {
+    Subject::new("topic", topic.as_hash().as_bytes())
 }
 
 /// Recovers the message id that [`crate::net::gossipsub`] computed for gossipsub.

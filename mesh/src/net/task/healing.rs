@@ -21,21 +21,14 @@ pub struct Missing {
 
 impl Network {
     pub(super) fn heal(&mut self, now: Time) {
-        if !self.healer.is_due(now) {
-            return;
-        }
-        // The dialer keeps trying the seeds at which no node has answered yet.
-        let is_missing = |peer: &PeerId| !self.is_in_reach(peer) && !self.dialer.is_banned(peer);
-        let seeds = self.dialer.seeds().filter(|(peer, _)| peer.as_ref().is_some_and(is_missing));
-        let seeds = seeds.map(|(_, dial)| dial).collect();
-        let mut lost = self.lost_members(address_book::MAX_AGE);
-        lost.retain(is_missing);
-        let lost = self.healer.pick(lost).map(|peer| {
-            let known =
-                self.dialer.addresses(&peer).iter().chain(self.address_book.addresses(&peer));
-            Dial::Peer(peer, known.filter(|address| self.is_routable(address)).cloned().collect())
-        });
-        for dial in self.healer.pick(seeds).into_iter().chain(lost) {
+        let book = &self.address_book;
+        let remembered = || book.seen_within(address_book::MAX_AGE);
+        for mut dial in self.planner.heal(now, remembered, |peer| book.addresses(peer).to_vec()) {
+            if let Dial::Peer(peer, addresses) = &mut dial
+                && !self.planner.contacts().is_seed(peer)
+            {
+                addresses.retain(|address| self.is_routable(address));
+            }
             self.start_dial(&dial, PeerCondition::DisconnectedAndNotDialing);
         }
     }
@@ -43,25 +36,26 @@ impl Network {
     pub(super) fn missing(&self) -> Missing {
         let own = self.own_addresses();
         let is_found = |(peer, dial): &(Option<PeerId>, Dial)| {
-            peer.is_some_and(|peer| self.is_in_reach(&peer))
+            peer.is_some_and(|peer| self.planner.is_in_reach(&peer))
                 || matches!(dial, Dial::Address(address) if own.contains(address))
         };
-        let mut seeds = Vec::from_iter(self.dialer.seeds());
+        let mut seeds = Vec::from_iter(self.planner.contacts().seeds());
         if seeds.iter().any(is_found) {
             seeds.clear();
         }
-        let seeds = seeds.into_iter().flat_map(|(_, dial)| dial.into_addresses());
-        Missing { seeds: seeds.collect(), members: self.lost_members(REPORTED_FOR) }
+        let mut members = self.address_book.seen_within(REPORTED_FOR);
+        members.retain(|peer| self.planner.is_lost(peer));
+        Missing {
+            seeds: seeds.into_iter().flat_map(|(_, dial)| addresses(dial)).collect(),
+            members,
+        }
     }
+}
 
-    /// Returns the lost members that were seen within `age`, the latest first.
-    fn lost_members(&self, age: Duration) -> Vec<PeerId> {
-        let mut lost = self.address_book.seen_within(age);
-        lost.retain(|peer| self.healer.is_lost(peer) && !self.is_in_reach(peer));
-        lost
-    }
-
-    fn is_in_reach(&self, peer: &PeerId) -> bool {
-        self.peers.contains_key(peer) || self.healer.members().contains(peer)
+/// Returns the addresses of a dial, each with the peer id if there is one.
+fn addresses(dial: Dial) -> Vec<Multiaddr> {
+    match dial {
+        Dial::Peer(peer, all) => all.into_iter().flat_map(|one| one.with_p2p(peer)).collect(),
+        Dial::Address(address) => vec![address],
     }
 }

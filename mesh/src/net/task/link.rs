@@ -2,14 +2,16 @@
 
 use std::io;
 
+use aether_core::{Hash, wire::from_cbor};
 use libp2p::{
     PeerId,
     request_response::{self, Message},
 };
+use minicbor::bytes::ByteArray;
 
 use super::*;
 use crate::{
-    common::proto::budget::Channel,
+    common::proto::{budget::Channel, frame_kind},
     link::{proto::FrameError, stream},
     metrics::Reason,
 };
@@ -25,7 +27,7 @@ impl Network {
         if known.is_some_and(|known| !known.linked) || self.budget.is_banned(&to) {
             return;
         }
-        let addresses = self.dialer.addresses(&peer).to_vec();
+        let addresses = self.planner.contacts().addresses(&peer).to_vec();
         let link = &mut self.swarm.behaviour_mut().link;
         let request = link.send_request_with_addresses(&peer, frame, addresses);
         self.requests.insert(request);
@@ -33,7 +35,7 @@ impl Network {
 
     /// Uses the link's stream, unless the peer has several connections. One of them may then be
     /// dead, and requests take turns among them.
-    pub(super) fn send_ping(&mut self, to: PublicKey, frame: Vec<u8>) {
+    pub(super) fn post(&mut self, to: PublicKey, frame: Vec<u8>) {
         let peer = peer_id(&to);
         let is_settled = |known: &Peer| known.has_link_stream && known.connections.len() == 1;
         let fits = frame.len() <= stream::MAX_FRAME;
@@ -89,34 +91,8 @@ impl Network {
             self.metrics.over_budget.get_or_create(&Reason { reason: "link" }).inc();
             return;
         }
-        match Frame::decode(bytes) {
-            Ok(Frame::Roster(message)) => {
-                let event = RosterEvent::Message { from, message };
-                if !self.to_roster.try_send(event) {
-                    self.metrics.record_drop("roster_queue");
-                }
-            }
-            Ok(Frame::Services(message)) => {
-                if !self.to_services.try_send(ServicesEvent::Message { from, message }) {
-                    self.metrics.record_drop("services_queue");
-                }
-            }
-            Ok(Frame::Blobs(here)) => {
-                if !self.to_blobs.try_send(BlobsEvent::Here { from, here }) {
-                    self.metrics.record_drop("blobs_queue");
-                }
-            }
-            Ok(Frame::Access(message)) => {
-                let event = AccessEvent::Message { from, message };
-                if self.to_access.as_ref().is_some_and(|access| !access.try_send(event)) {
-                    self.metrics.record_drop("access_queue");
-                }
-            }
-            Ok(frame) => {
-                if !self.to_topics.try_send(TopicsEvent::Frame { from, frame }) {
-                    self.metrics.record_drop("link_queue");
-                }
-            }
+        match self.route(from, bytes) {
+            Ok(()) => {}
             Err(FrameError::UnknownKind { kind }) => {
                 tracing::debug!(%peer, kind, "ignored an unknown frame kind from a newer release");
             }
@@ -125,5 +101,40 @@ impl Network {
                 self.penalize(from, Fault::Malformed);
             }
         }
+    }
+
+    /// Passes a frame to its feature, or drops it if that feature's queue is full.
+    fn route(&mut self, from: PublicKey, bytes: &[u8]) -> Result<(), FrameError> {
+        let to_roster = |event| self.to_roster.try_send(event).then_some(()).ok_or("roster_queue");
+        let to_topics = |event| self.to_topics.try_send(event).then_some(()).ok_or("link_queue");
+        let queued = match frame_kind::split(bytes)? {
+            (frame_kind::EXCHANGE, body) => {
+                to_roster(RosterEvent::Exchange { from, exchange: from_cbor(body)? })
+            }
+            (frame_kind::CARRY, body) => {
+                let id = Hash::from_bytes(from_cbor::<ByteArray<32>>(body)?.into());
+                self.carrying.on_asked(TopicId::from_hash(id), self.clock.now());
+                to_topics(TopicsEvent::Carry { topic: TopicId::from_hash(id) })
+            }
+            _ => match Frame::decode(bytes)? {
+                Frame::Roster(message) => to_roster(RosterEvent::Message { from, message }),
+                Frame::Services(message) => {
+                    let event = ServicesEvent::Message { from, message };
+                    self.to_services.try_send(event).then_some(()).ok_or("services_queue")
+                }
+                Frame::Blobs(here) => {
+                    let event = BlobsEvent::Here { from, here };
+                    self.to_blobs.try_send(event).then_some(()).ok_or("blobs_queue")
+                }
+                Frame::Access(message) => {
+                    let event = AccessEvent::Message { from, message };
+                    let is_queued = self.to_access.as_ref().is_none_or(|to| to.try_send(event));
+                    is_queued.then_some(()).ok_or("access_queue")
+                }
+                frame => to_topics(TopicsEvent::Frame { from, frame }),
+            },
+        };
+        queued.unwrap_or_else(|queue| self.metrics.record_drop(queue));
+        Ok(())
     }
 }

@@ -1,57 +1,12 @@
 //! Periodic maintenance of the network driver: discovering peers and closing duplicate connections.
 
-use libp2p::swarm::{DialError, dial_opts::PeerCondition};
-
 use super::*;
 
 /// The time in which AutoNAT starts and ends the first tests on a connection. It never repeats a
 /// test whose connection was closed, and this node would then take itself for unreachable.
-const ADDRESS_TESTS: Duration = Duration::from_secs(20);
+pub(super) const ADDRESS_TESTS: Duration = Duration::from_secs(20);
 
 impl Network {
-    #[tracing::instrument(level = "trace", skip(self))]
-    pub(super) fn dial(&mut self) {
-        // When isolated, dial even if a dial is already pending: Kademlia may be dialing the peer
-        // constantly, using only dead addresses.
-        self.dial_if(match self.dialer.needs_seeds() {
-            true => PeerCondition::Disconnected,
-            false => PeerCondition::DisconnectedAndNotDialing,
-        });
-    }
-
-    /// Redials after a new relay reservation, as earlier dials may be stuck on a dead path.
-    pub(super) fn on_reserved(&mut self) {
-        self.dialer.abandon_dials();
-        self.dial_if(PeerCondition::Disconnected);
-    }
-
-    fn dial_if(&mut self, condition: PeerCondition) {
-        for dial in self.dialer.due(self.clock.now()) {
-            self.start_dial(&dial, condition);
-        }
-        let dialer = &self.dialer;
-        self.swarm.behaviour_mut().streams.dial_found(|peer| dialer.addresses(peer));
-    }
-
-    pub(super) fn start_dial(&mut self, dial: &Dial, condition: PeerCondition) {
-        let result = match dial {
-            Dial::Peer(peer, addresses) => {
-                let options = DialOpts::peer_id(*peer).addresses(addresses.clone());
-                self.swarm.dial(options.condition(condition).build())
-            }
-            Dial::Address(address) if self.swarm.listeners().any(|own| own == address) => return,
-            Dial::Address(address) => self.swarm.dial(address.clone()),
-        };
-        // Another component is already dialing; the swarm will report the result.
-        if matches!(result, Err(DialError::DialPeerConditionFalse(_))) {
-            return;
-        }
-        if let (Err(error), Dial::Peer(peer, _)) = (result, dial) {
-            tracing::debug!(%peer, %error, "failed to dial peer");
-            self.dialer.on_dial_failed(self.clock.now(), *peer);
-        }
-    }
-
     pub(super) fn on_tick(&mut self) {
         let now = self.clock.now();
         self.budget.handle(now, budget::Input::Timeout);
@@ -67,7 +22,7 @@ impl Network {
         self.upgrade_relayed(now);
         self.maintain_tcp_dials(now);
         self.find_stock_peers(now);
-        self.trim(now);
+        self.check_subscribers(now);
         self.swarm.behaviour_mut().streams.on_tick();
         self.expire_tests(now);
         self.listen_through_relays();
@@ -79,8 +34,11 @@ impl Network {
                 now + if alone { DISCOVERY_INTERVAL / 10 } else { DISCOVERY_INTERVAL };
             self.discover();
         }
-        self.dialer.set_cut_off(self.is_cut_off());
-        self.dial();
+        let is_cut_off = self.is_cut_off();
+        if is_cut_off != self.planner.contacts().is_cut_off() {
+            self.planner.contacts_mut().set_cut_off(is_cut_off);
+        }
+        self.plan();
         self.heal(now);
         self.metrics.peers.set(i64::try_from(self.peers.len()).unwrap_or(i64::MAX));
     }
@@ -118,7 +76,7 @@ impl Network {
         });
     }
 
-    /// Adds address book entries to the dialer again, since the dialer forgets long-absent peers
+    /// Adds address book entries to the planner again, since that forgets long-absent peers
     /// that may still return. Adds all entries while this node has no connections, and admin nodes
     /// while its membership needs renewal.
     fn restore_candidates(&mut self) {
@@ -126,10 +84,10 @@ impl Network {
         let wanted: BTreeSet<PeerId> = wanted.iter().map(peer_id).collect();
         for (peer, address) in self.address_book.entries() {
             if self.peers.is_empty() || wanted.contains(&peer) {
-                self.dialer.add_address(peer, address);
+                self.planner.contacts_mut().add_address(peer, address);
             }
         }
-        self.dialer.set_wanted(wanted);
+        self.planner.contacts_mut().set_required(wanted);
     }
 
     /// Registers at a rendezvous node and queries it for peers.

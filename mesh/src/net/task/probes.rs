@@ -13,7 +13,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// its end.
 const QUIET: Duration = Duration::from_secs(9);
 /// The time between pings on a connection that is heard anyway. They measure its round trip.
-const MEASURE_INTERVAL: Duration = Duration::from_secs(60);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(300);
 
 impl Network {
     /// Pings the connections that nothing else shows to be alive. Silence is known only for each

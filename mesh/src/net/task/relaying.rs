@@ -44,7 +44,7 @@ impl Network {
         }
         self.peers.entry(peer).and_modify(|state| state.is_guest = true);
         // A guest doesn't count towards the peers that this node needs.
-        self.dialer.forget(&peer);
+        self.planner.contacts_mut().forget(&peer);
         true
     }
 

@@ -47,7 +47,7 @@ impl Network {
             }
         }
         // The first member's card comes after its insertion.
-        if is_new && self.healer.members().len() == 1 {
+        if is_new && self.planner.members() == 1 {
             self.prevent_bootstrap();
         }
     }
@@ -58,13 +58,13 @@ impl Network {
 
     /// Asks the connected peers for further ones, unless the roster has members.
     pub(super) fn bootstrap_if_alone(&mut self) {
-        if self.healer.members().is_empty() && !self.peers.is_empty() {
+        if self.planner.members() == 0 && !self.peers.is_empty() {
             let _ = self.swarm.behaviour_mut().kad.bootstrap();
         }
     }
 
     fn prevent_bootstrap(&mut self) {
-        if !self.healer.members().is_empty()
+        if self.planner.members() > 0
             && let Ok(id) = self.swarm.behaviour_mut().kad.bootstrap()
         {
             self.skip_bootstrap_step(id);
@@ -72,7 +72,7 @@ impl Network {
     }
 
     fn skip_bootstrap_step(&mut self, id: QueryId) {
-        if !self.healer.members().is_empty()
+        if self.planner.members() > 0
             && let Some(mut query) = self.swarm.behaviour_mut().kad.query_mut(&id)
         {
             query.finish();

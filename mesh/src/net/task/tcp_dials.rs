@@ -56,6 +56,7 @@ fn is_tcp(address: &Multiaddr) -> bool {
 impl Network {
     pub(super) fn open_stream(&mut self, peer: PeerId, request: OpenRequest) {
         let now = self.clock.now();
+        self.planner.on_used(now, &peer);
         if request.traffic == Traffic::Bulk {
             self.dial_tcp(peer);
         }
@@ -68,7 +69,7 @@ impl Network {
         match self.peers.get_mut(&peer).map(|state| &mut state.tcp).filter(is_awaited) {
             Some(dial) => dial.waiting.push(request),
             None => {
-                let addresses = self.dialer.addresses(&peer).to_vec();
+                let addresses = self.planner.contacts().addresses(&peer).to_vec();
                 self.swarm.behaviour_mut().streams.open(peer, addresses, request);
             }
         }
@@ -119,7 +120,8 @@ impl Network {
         if !lacks_tcp || is_resting || self.config.preset == Preset::Local {
             return;
         }
-        let known = self.dialer.addresses(&peer).iter().filter(|address| is_tcp(address));
+        let known =
+            self.planner.contacts().addresses(&peer).iter().filter(|address| is_tcp(address));
         let addresses: Vec<_> = dial.addresses.iter().chain(known).cloned().collect();
         if addresses.is_empty() {
             return;

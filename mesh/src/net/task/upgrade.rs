@@ -44,7 +44,7 @@ impl Network {
                 continue;
             }
             *attempt = Attempt::after(now, attempt.backoff);
-            let known = self.dialer.addresses(peer).iter();
+            let known = self.planner.contacts().addresses(peer).iter();
             let direct: Vec<Multiaddr> =
                 known.filter(|address| !discovery::is_relayed(address)).cloned().collect();
             // Opening a second circuit restarts DCUtR. Only the side that dialed the first circuit

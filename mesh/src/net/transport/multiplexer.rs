@@ -39,7 +39,7 @@ use tokio::task::coop::has_budget_remaining;
 use yamux::{Config, Connection, ConnectionError, Mode};
 
 use self::{
-    frame_size::{FrameSize, SMALL_BODY},
+    frame_size::{FrameSize, NARROW_BODY},
     yielding::Yielding,
 };
 use super::{MAX_STREAMS, security::Socket};
@@ -266,12 +266,15 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if bytes.len() <= SMALL_BODY {
+        if bytes.len() <= NARROW_BODY {
             return self.poll_frame(cx, bytes);
         }
         let now = self.clock.now();
         let len = bytes.len().min(self.frame_size.max_body(now));
-        let written = ready!(self.poll_frame(cx, &bytes[..len]))?;
+        let Poll::Ready(written) = self.poll_frame(cx, &bytes[..len])? else {
+            self.frame_size.on_blocked();
+            return Poll::Pending;
+        };
         self.frame_size.on_written(now, written);
         Poll::Ready(Ok(written))
     }

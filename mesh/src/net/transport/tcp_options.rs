@@ -1,5 +1,10 @@
 //! The options of the mesh's TCP sockets. Only Linux has them.
 
+use std::{
+    io::{self, IoSlice},
+    task::{Context, Poll},
+};
+
 use libp2p::tcp::tokio::TcpStream;
 
 /// Returns the name of the congestion control that a node's TCP connections to other hosts get, or
@@ -36,11 +41,29 @@ pub(super) fn limit_unsent(stream: &TcpStream, bytes: usize) {
     }
 }
 
+/// Writes bytes to which the kernel adds no later ones. It otherwise fills a buffer of up to 64 KiB
+/// before it looks at the limit on unsent bytes.
+pub(super) fn poll_write_apart(
+    stream: &mut TcpStream,
+    cx: &mut Context<'_>,
+    slices: &[IoSlice<'_>],
+) -> Poll<io::Result<usize>> {
+    #[cfg(target_os = "linux")]
+    return linux::poll_write_apart(stream, cx, slices);
+    #[cfg(not(target_os = "linux"))]
+    futures::AsyncWrite::poll_write_vectored(std::pin::Pin::new(stream), cx, slices)
+}
+
 #[cfg(target_os = "linux")]
 mod linux {
-    use std::{io, time::Duration};
+    use std::{
+        io::{self, IoSlice},
+        task::{Context, Poll, ready},
+        time::Duration,
+    };
 
     use socket2::{SockRef, Socket};
+    use tokio::io::Interest;
 
     /// A connection is closed if its bytes stay unacknowledged for as long as QUIC would wait.
     /// Retransmissions back off, so after an outage a new connection works sooner than the old.
@@ -53,6 +76,22 @@ mod linux {
             prefer_bbr(&socket)?;
         }
         Ok(())
+    }
+
+    pub(super) fn poll_write_apart(
+        stream: &super::TcpStream,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let flags = libc::MSG_EOR | libc::MSG_NOSIGNAL;
+        let send = || SockRef::from(&stream.0).send_vectored_with_flags(slices, flags);
+        loop {
+            ready!(stream.0.poll_write_ready(cx))?;
+            match stream.0.try_io(Interest::WRITABLE, send) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                sent => return Poll::Ready(sent),
+            }
+        }
     }
 
     /// Asks for BBR, unless the operator has chosen something special. Returns what is in use.

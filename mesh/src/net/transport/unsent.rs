@@ -15,12 +15,14 @@ use aether_core::Time;
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::tcp::tokio::TcpStream;
 
-use super::tcp_options::limit_unsent;
+use super::tcp_options::{limit_unsent, poll_write_apart};
 use crate::common::clock::Clock;
 
 const MIN_UNSENT: usize = 16 * 1024;
 /// A socket that takes this much within a [`PERIOD`] may hold three quarters of what it took.
 const FAST: usize = 256 * 1024;
+/// A write of this size is bulk data. The limit holds only if it isn't added to earlier writes.
+const BULK_WRITE: usize = 2048;
 const PERIOD: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -46,6 +48,7 @@ impl Meter {
 
 pub(super) struct LimitedSocket {
     socket: TcpStream,
+    is_remote: bool,
     meter: Option<(Clock, Meter)>,
 }
 
@@ -57,7 +60,8 @@ impl LimitedSocket {
         if is_remote {
             limit_unsent(&socket, MIN_UNSENT);
         }
-        Self { socket, meter: (is_remote && for_bulk).then(|| (Clock::start(), Meter::default())) }
+        let meter = (is_remote && for_bulk).then(|| (Clock::start(), Meter::default()));
+        Self { socket, is_remote, meter }
     }
 
     fn on_written(&mut self, len: usize) -> Poll<io::Result<usize>> {
@@ -82,12 +86,11 @@ impl AsyncRead for LimitedSocket {
 
 impl AsyncWrite for LimitedSocket {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let len = ready!(Pin::new(&mut self.socket).poll_write(cx, bytes))?;
-        self.on_written(len)
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -95,7 +98,11 @@ impl AsyncWrite for LimitedSocket {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let len = ready!(Pin::new(&mut self.socket).poll_write_vectored(cx, slices))?;
+        let is_bulk = slices.iter().map(|slice| slice.len()).sum::<usize>() >= BULK_WRITE;
+        let len = ready!(match self.is_remote && is_bulk {
+            true => poll_write_apart(&mut self.socket, cx, slices),
+            false => Pin::new(&mut self.socket).poll_write_vectored(cx, slices),
+        })?;
         self.on_written(len)
     }
 

@@ -18,11 +18,13 @@
 //!    neighbour replies with the first envelope that it still has. After `give_up` without progress
 //!    the gap is skipped, and the subscriber is told how many messages it missed. All these times
 //!    grow with the stream's lag on slow links, where what is missing is mostly on its way.
-//! 4. **Tips.** A *tip* is a node's position in a stream. Every `tips_interval`, a random neighbour
-//!    is sent the tips of all recently active streams as of one interval ago, and requests the
-//!    envelopes that it is missing. A new neighbour is sent the tips immediately. A lost last
-//!    envelope or a partition therefore only delays delivery, as long as some cache has the
-//!    envelopes. Tips are unverified, so they trigger requests but never state changes.
+//! 4. **Tips.** A *tip* is a node's position in a stream, as of one `tips_interval` ago. A node
+//!    that is sent a tip requests the envelopes that it is missing. Every interval, all neighbours
+//!    are sent the tips that have changed, and a random one those of all recently active streams.
+//!    If the subscribers are known to form a ring, only the next node on it is sent tips,
+//!    once for each envelope. A new neighbour is sent the tips immediately. A lost last envelope or
+//!    a partition therefore only delays delivery, as long as some cache has the envelopes. Tips are
+//!    unverified, so they trigger requests but never state changes.
 //! 5. **Progress.** If an author is a neighbour, this node reports its position in the author's
 //!    stream to the author, which uses it for flow control and waits for it before stopping. A
 //!    report is sent once `report_bytes` more bytes have been processed, at most every
@@ -139,6 +141,15 @@ impl Inbox {
     /// Returns the connected peers that subscribe to a topic.
     pub fn neighbours(&self, topic: &TopicId) -> impl Iterator<Item = &PublicKey> {
         self.topics.get(topic).into_iter().flat_map(|topic| &topic.neighbours)
+    }
+
+    /// Says whether each subscriber of a topic is connected to the next on the first
+    /// [ring](aether_core::ring), as far as this node can tell. Initially, they aren't.
+    #[doc(hidden)]
+    pub fn set_ring(&mut self, topic: &TopicId, is_ring: bool) {
+        if let Some(topic) = self.topics.get_mut(topic) {
+            topic.is_ring = is_ring;
+        }
     }
 
     /// Returns a local or remote envelope from the recent cache.

@@ -37,12 +37,15 @@
 //!    are queried.
 //! 9. **Results.** [`instances`](Directory::instances) returns only live instances: those that an
 //!    unexpired announcement lists as serving. Each change is reported once.
+//! 10. **Large meshes.** Among more than 16 members, a member's announcement outlasts `ttl` by up
+//!     to eleven minutes. Among more than 20 that all do so, a node doubles the time to its next
+//!     refresh each time, up to five minutes, and syncs only with its first two neighbours.
 //!
 //! Invariant: a remote node's entry is its latest announcement received here, and is no older than
-//! `ttl` plus the gossip delay.
+//! `ttl` plus the gossip delay, or than rule 10 allows.
 //!
-//! Cost: each serving node broadcasts a few hundred bytes every `refresh`, and on a new connection
-//! each side sends its table once.
+//! Cost: each serving node broadcasts a few hundred bytes at each refresh, and a sync sends a table
+//! once.
 
 mod announcement;
 mod local;
@@ -83,6 +86,15 @@ use crate::common::proto::budget::Fault;
 /// The name of the topic that carries announcements. It is internal to the mesh, not for users.
 pub const TOPIC: &str = "aether/services";
 
+/// Above this many members, their announcements last.
+const KEEPS_ABOVE: usize = 16;
+/// Above this many, a node relies on that. The margin is for nodes that list fewer members.
+const RELIES_ABOVE: usize = 20;
+/// The longest time between two refreshes in a large mesh. It must be well below `max_age`.
+const SLOW_REFRESH: Duration = Duration::from_secs(300);
+/// How long an announcement lasts there.
+const SLOW_TTL: Duration = Duration::from_secs(660);
+
 /// The state machine of the service directory. See the [module](self).
 #[derive(Debug)]
 pub struct Directory {
@@ -100,6 +112,10 @@ pub struct Directory {
     neighbours: BTreeMap<PublicKey, RateWindow>,
     /// Outstanding sync requests.
     syncs: BTreeMap<PublicKey, SyncRequest>,
+    /// The number of syncs that have ended with the last page.
+    finished_syncs: u32,
+    /// Whether all members keep announcements as rule 10 says.
+    is_lasting: bool,
     searches: BTreeMap<String, Search>,
     stats: Stats,
     now: Time,
@@ -130,12 +146,35 @@ impl Directory {
             members: BTreeMap::new(),
             neighbours: BTreeMap::new(),
             syncs: BTreeMap::new(),
+            finished_syncs: 0,
+            is_lasting: false,
             searches: BTreeMap::new(),
             stats: Stats::default(),
             now: Time::ZERO,
             wall: 0,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Says whether all members follow rule 10. By default they aren't expected to.
+    #[doc(hidden)]
+    pub fn set_lasting(&mut self, now: Time, is_lasting: bool) {
+        self.is_lasting = is_lasting;
+        if !self.relies_on_members() {
+            self.hasten(now);
+        }
+    }
+
+    /// Refreshes this node's announcement as soon as in a small mesh, since some nodes may lack it.
+    #[doc(hidden)]
+    pub fn hasten(&mut self, now: Time) {
+        self.now = self.now.max(now);
+        let wait = self.jittered(self.config.refresh);
+        self.local.refresh_by(self.now + wait);
+    }
+
+    fn relies_on_members(&self) -> bool {
+        self.is_lasting && self.members.len() > RELIES_ABOVE
     }
 
     /// Returns the live instances of a service, local ones first.
@@ -259,7 +298,11 @@ impl Directory {
     }
 
     fn on_timeout(&mut self) {
-        self.table.remove_expired(self.now, self.config.max_gone);
+        let lasts = |peer: &PublicKey, incarnation, age| {
+            let is_member = self.members.get(peer) == Some(&incarnation);
+            is_member && self.members.len() > KEEPS_ABOVE && age < SLOW_TTL
+        };
+        self.table.remove_expired(self.now, &self.config, lasts);
         self.announce_if_due();
         self.retry_syncs();
         self.retry_searches();

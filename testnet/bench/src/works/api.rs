@@ -1,6 +1,9 @@
 //! An HTTP client for the nodes of a testnet.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
@@ -25,8 +28,8 @@ impl Api {
         Self::connect_to(Ipv4Addr::LOCALHOST, port).await
     }
 
-    pub(super) async fn connect_to(host: Ipv4Addr, port: u16) -> Result<Self> {
-        let stream = TcpStream::connect((host, port)).await?;
+    pub(super) async fn connect_to(host: impl Into<IpAddr>, port: u16) -> Result<Self> {
+        let stream = TcpStream::connect((host.into(), port)).await?;
         stream.set_nodelay(true)?;
         let host = stream.peer_addr()?.to_string();
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;

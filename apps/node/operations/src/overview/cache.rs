@@ -24,7 +24,7 @@ pub(super) const KEPT: Duration = Duration::from_secs(60);
 const MAX_SLOTS: usize = 2048;
 const MAX_BYTES: usize = 32 << 20;
 /// The most requests under way, and the most to one node.
-const MAX_RUNNING: usize = 192;
+const MAX_RUNNING: usize = 384;
 const MAX_RUNNING_PER_NODE: usize = 8;
 
 /// A series of requests without an answer.

@@ -12,6 +12,8 @@ use super::report::{Neighbour, Report};
 const MUTE_SECONDS: f64 = 30.0;
 /// How much later one end must have heard the other, since their reports take time to arrive.
 const MARGIN_SECONDS: f64 = 3.0;
+/// The most nodes that all stay connected to each other.
+const SMALL_MESH: usize = 17;
 
 /// What is known about one end of links.
 #[derive(Debug)]
@@ -26,6 +28,10 @@ pub(super) struct End<'a> {
 }
 
 impl End<'_> {
+    const fn is_gone(&self) -> bool {
+        matches!(self.state, State::Dead | State::Left)
+    }
+
     fn neighbour(&self, other: &Self) -> Option<&Neighbour> {
         self.report?.0.peers.iter().find(|neighbour| neighbour.peer == other.peer)
     }
@@ -56,17 +62,19 @@ impl End<'_> {
     }
 }
 
-/// Returns the links between all pairs about which anything is known.
+/// Returns the links between all pairs about which anything is known. In a large mesh, most pairs
+/// aren't meant to be connected, and are left out.
 pub(super) fn links(ends: &[End<'_>]) -> Vec<OverviewLink> {
     let pairs = (0..ends.len()).flat_map(|at| ends[at + 1..].iter().map(move |b| (&ends[at], b)));
-    pairs.filter_map(|(a, b)| link(a, b)).collect()
+    let is_small = ends.iter().filter(|end| !end.is_gone()).count() <= SMALL_MESH;
+    let links = pairs.filter_map(|(a, b)| link(a, b));
+    links.filter(|link| is_small || link.path != OverviewPath::None).collect()
 }
 
 fn link(a: &End<'_>, b: &End<'_>) -> Option<OverviewLink> {
     a.report.or(b.report)?;
     let deaf = [(a, b), (b, a)].into_iter().find(|(end, other)| end.is_deaf_to(other));
-    let is_gone = |end: &End<'_>| matches!(end.state, State::Dead | State::Left);
-    if deaf.is_none() && (is_gone(a) || is_gone(b)) {
+    if deaf.is_none() && (a.is_gone() || b.is_gone()) {
         return None;
     }
     let sides: Vec<_> = [a.neighbour(b), b.neighbour(a)].into_iter().flatten().collect();

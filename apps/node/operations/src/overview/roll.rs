@@ -6,7 +6,7 @@ use aether_core::Time;
 use aether_mesh::{Member, PeerId};
 use aether_node_api::overview::{OverviewEventKind as Kind, OverviewState as State};
 
-pub(super) const MAX_NODES: usize = 64;
+pub(super) const MAX_NODES: usize = 128;
 pub(super) const MAX_NAME: usize = 64;
 /// How long a node that is gone stays listed, unless it is a founder of the cluster.
 const REMEMBERED: Duration = Duration::from_secs(24 * 60 * 60);
@@ -17,6 +17,8 @@ pub(super) struct Entry {
     pub(super) agent: Option<String>,
     /// When the roster last had a sign of life.
     pub(super) seen: Time,
+    /// When the roster last listed it.
+    listed: Time,
     name: Option<String>,
     /// The node's incarnation, once known.
     started: Option<u64>,
@@ -26,7 +28,15 @@ pub(super) struct Entry {
 
 impl Entry {
     const fn unseen(name: Option<String>, is_kept: bool) -> Self {
-        Self { state: State::Dead, agent: None, seen: Time::ZERO, name, started: None, is_kept }
+        Self {
+            state: State::Dead,
+            agent: None,
+            seen: Time::ZERO,
+            listed: Time::ZERO,
+            name,
+            started: None,
+            is_kept,
+        }
     }
 
     pub(super) const fn is_gone(&self) -> bool {
@@ -42,6 +52,7 @@ impl Entry {
             _ => self.is_gone().then_some(Kind::Joined),
         };
         self.state = if member.suspect { State::Suspect } else { State::Live };
+        self.listed = now;
         self.agent = Some(member.agent.clone());
         let ago = u64::try_from(member.last_seen.as_micros()).unwrap_or(u64::MAX);
         self.seen = Time::from_micros(now.as_micros().saturating_sub(ago));
@@ -83,11 +94,12 @@ impl Roll {
         for (peer, entry) in self.nodes.iter_mut().filter(|(peer, _)| **peer != self.own) {
             if !entry.is_gone() && !members.iter().any(|member| member.peer == *peer) {
                 entry.state = State::Dead;
+                entry.listed = now;
                 events.push((*peer, Kind::Failed));
             }
         }
         self.nodes.retain(|_, entry| {
-            entry.is_kept || !entry.is_gone() || now.since(entry.seen) < REMEMBERED
+            entry.is_kept || !entry.is_gone() || now.since(entry.listed) < REMEMBERED
         });
         self.omitted = 0;
         for member in members {
@@ -107,7 +119,7 @@ impl Roll {
             return true;
         }
         let gone = self.nodes.iter().filter(|(_, entry)| entry.is_gone() && !entry.is_kept);
-        let oldest = gone.min_by_key(|(_, entry)| entry.seen).map(|(peer, _)| *peer);
+        let oldest = gone.min_by_key(|(_, entry)| entry.listed).map(|(peer, _)| *peer);
         oldest.is_some_and(|peer| self.nodes.remove(&peer).is_some())
     }
 
@@ -195,10 +207,10 @@ mod tests {
         let [own, founder] = [(); 2].map(|()| PeerId::random());
         let mut roll = Roll::new(own, String::new(), [(founder, None)]);
         for _ in 0..2 {
-            let crowd: Vec<_> = (0..100).map(|_| member(PeerId::random(), 1)).collect();
+            let crowd: Vec<_> = (0..200).map(|_| member(PeerId::random(), 1)).collect();
             roll.sync(Time::ZERO, &crowd);
             assert_eq!(roll.nodes.len(), MAX_NODES);
-            assert_eq!(roll.omitted, 100 + 2 - MAX_NODES);
+            assert_eq!(roll.omitted, 200 + 2 - MAX_NODES);
             assert_eq!(roll.nodes[&founder].state, State::Dead);
         }
     }

@@ -26,6 +26,8 @@ use super::{
 const INTERVAL: Duration = Duration::from_millis(1500);
 /// The same for the routes that cost a node more.
 const SLOW_INTERVAL: Duration = Duration::from_millis(3500);
+/// Both intervals are multiplied in a larger mesh: doubled for twice as many nodes, and so on.
+const NODES_PER_INTERVAL: usize = 48;
 /// The age beyond which the overview waits for a newer answer.
 const RECENT: Duration = Duration::from_secs(5);
 /// The time limit of a report, which takes a healthy node no time.
@@ -214,6 +216,8 @@ impl Task {
     ) -> bool {
         let now = self.clock.now();
         let connected = self.responder.node.silences();
+        let asked = if only.is_some() { 1 } else { self.roll.nodes.len() };
+        let interval = interval * asked.div_ceil(NODES_PER_INTERVAL) as u32;
         let mut is_imminent = false;
         for (peer, entry) in &self.roll.nodes {
             // A node that seems dead but is still connected may just not hear this one.

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::layout::{Folder, MAX_NODES, Manifest};
+use super::layout::{Folder, Manifest};
 
 /// All faults that apply from now on. The node prints `number` once they do.
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,9 +49,10 @@ fn follow_supervisor(node: &Node, manifest: Manifest) {
     });
     let own = node.clone();
     node.runtime().spawn_task(async move {
+        let mut blocked = Vec::new();
         let applying = async {
             while let Some(faults) = receiver.recv().await {
-                if let Err(error) = apply(&own, &manifest, &faults).await {
+                if let Err(error) = apply(&own, &manifest, &faults, &mut blocked).await {
                     tracing::warn!(%error, "failed to apply the testnet's faults");
                 }
             }
@@ -63,17 +64,24 @@ fn follow_supervisor(node: &Node, manifest: Manifest) {
     });
 }
 
-async fn apply(node: &Node, manifest: &Manifest, faults: &Faults) -> anyhow::Result<()> {
+/// Applies faults, given the nodes that are blocked so far.
+async fn apply(
+    node: &Node,
+    manifest: &Manifest,
+    faults: &Faults,
+    blocked: &mut Vec<u8>,
+) -> anyhow::Result<()> {
     let peer = |node| manifest.peer(node);
     node.simulate_latency(faults.delay);
     node.store().simulate_full_disk(faults.disk_full);
     let unheard: Vec<_> = faults.unheard.iter().copied().map(peer).collect();
     node.simulate_one_way_cut(&unheard).await?;
-    for other in 1..=MAX_NODES {
-        match faults.blocked.contains(&other) {
-            true => node.block(peer(other)).await?,
-            false => node.unblock(peer(other)).await?,
-        }
+    for other in blocked.iter().filter(|other| !faults.blocked.contains(other)) {
+        node.unblock(peer(*other)).await?;
+    }
+    blocked.clone_from(&faults.blocked);
+    for other in &faults.blocked {
+        node.block(peer(*other)).await?;
     }
     Ok(output::line(&faults.number.to_string())?)
 }

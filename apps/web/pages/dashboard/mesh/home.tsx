@@ -18,14 +18,15 @@ import { causesOf } from "./causes.js";
 import { NodeLink, useMesh } from "./context.js";
 import { Events } from "./events.js";
 import { FaultButtons, type Faults, Heal, Inflicted, useFaults } from "./faults.js";
-import { FEW_NODES, MeshMap } from "./map.js";
+import { FEW_NODES, MANY_NODES, MeshMap } from "./map.js";
 import { Matrix } from "./matrix.js";
 import { Problems } from "./problems.js";
 
 export function Home() {
   const source = useMesh();
   const faults = useFaults();
-  const isMany = (source.value?.nodes?.length ?? 0) > FEW_NODES;
+  const total = source.value?.nodes?.length ?? 0;
+  const isMany = total > FEW_NODES;
   return (
     <div class={faults.source.value ? "home testnet" : "home"}>
       <h1>{source.value ? `Mesh ${source.value.mesh}` : "Mesh"}</h1>
@@ -52,9 +53,11 @@ export function Home() {
         <Panel title="Recent events" source={source}>
           {(mesh) => <Events mesh={mesh} />}
         </Panel>
-        <Panel title="Links" source={source}>
-          {(mesh) => <Matrix mesh={mesh} />}
-        </Panel>
+        {total <= MANY_NODES && (
+          <Panel title="Links" source={source}>
+            {(mesh) => <Matrix mesh={mesh} />}
+          </Panel>
+        )}
       </div>
     </div>
   );

@@ -8,6 +8,8 @@ import type { Overview, OverviewLink, OverviewNode } from "../../common/openapi.
 const RADIUS = 150;
 /** With more nodes, names would collide at the top and the bottom, so they point outwards. */
 export const FEW_NODES = 12;
+/** With more nodes, even those collide. Only nodes that stand out are named then. */
+export const MANY_NODES = 40;
 const MAX_LABEL = 12;
 const SIGNS = { live: "", suspect: "?", dead: "✕", left: "–" };
 
@@ -27,15 +29,16 @@ export function MeshMap({ mesh: { nodes, links } }: { mesh: Overview }) {
   const [chosen, choose] = useState<string>();
   const places = new Map(nodes.map(({ peer }, index) => [peer, placeOf(index, nodes.length)]));
   const isMany = nodes.length > FEW_NODES;
+  const isCrowd = nodes.length > MANY_NODES;
   const drawn = links.filter(({ path, deaf }) => path !== "none" || deaf);
   const height = 2 * RADIUS + (isMany ? 200 : 90);
   return (
     <>
       <svg
-        class={isMany ? "map many" : "map"}
+        class={isCrowd ? "map many crowd" : isMany ? "map many" : "map"}
         viewBox={`-260 ${-height / 2} 520 ${height}`}
         role="group"
-        aria-label="Map of the nodes. The matrix lists the same links."
+        aria-label={`Map of the nodes. ${isCrowd ? "Their pages list" : "The matrix lists"} the same links.`}
       >
         {drawn
           .toSorted((a, b) => Number(Boolean(a.deaf)) - Number(Boolean(b.deaf)))
@@ -47,7 +50,7 @@ export function MeshMap({ mesh: { nodes, links } }: { mesh: Overview }) {
             key={node.peer}
             node={node}
             place={placeOf(index, nodes.length)}
-            isMany={isMany}
+            total={nodes.length}
             choose={choose}
           />
         ))}
@@ -93,10 +96,11 @@ function Line(props: { link: OverviewLink; places: Map<string, Place>; chosen?: 
 function Dot(props: {
   node: OverviewNode;
   place: Place;
-  isMany: boolean;
+  total: number;
   choose: (peer?: string) => void;
 }) {
-  const { node, place, isMany, choose } = props;
+  const { node, place, total, choose } = props;
+  const isMany = total > FEW_NODES;
   const { x, y, angle } = place;
   const isLeft = x < -1;
   const isUpright = !isMany && Math.abs(x) < 1;
@@ -117,7 +121,7 @@ function Dot(props: {
     >
       <g transform={`translate(${x} ${y})`}>
         <title>{`${node.name}, ${node.state}`}</title>
-        <circle r={isMany ? 10 : 13} />
+        <circle r={Math.min(isMany ? 10 : 13, (Math.PI * RADIUS) / total)} />
         <text class="sign">{node.is_self ? "●" : SIGNS[node.state]}</text>
         <text
           transform={isMany ? outwards : level}

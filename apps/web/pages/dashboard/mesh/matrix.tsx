@@ -10,7 +10,7 @@ const SLOW_MS = 150;
 
 /** Describes a link from one of its ends: by a class, a sign for a cell, and words. */
 export function describe(link: OverviewLink | undefined, peer: string) {
-  if (!link) return { kind: "unknown", sign: "", words: "unknown" };
+  if (!link) return { kind: "unknown", sign: "", words: "no link is known" };
   if (link.deaf === peer) return { kind: "deaf", sign: "✕", words: "cut one way: doesn't hear it" };
   if (link.deaf)
     return { kind: "unheard", sign: "←", words: "cut one way: hears it, but isn't heard" };

@@ -78,10 +78,20 @@ impl Synced {
         Ok(true)
     }
 
-    fn advance(&mut self, position: Position, rows: Vec<Row>) {
+    fn advance(&mut self, position: Position, rows: Vec<Row>, durable: &mut Durable) {
         self.position = position;
         self.digest.take();
         for row in rows {
+            let is_linear = |row: &Row| row.tips().len() == 1 && row.evidence().is_none();
+            match self.rows.get(&row.feed()) {
+                Some(old) if *old == row => continue,
+                None if row.is_empty() => continue,
+                Some(old) if !is_linear(old) || old.top() >= row.top() => {
+                    durable.is_reshaped = true
+                }
+                _ => durable.is_reshaped |= !is_linear(&row),
+            }
+            durable.grown.push(row.feed());
             if row.is_empty() {
                 self.rows.remove(&row.feed());
             } else {
@@ -130,6 +140,10 @@ pub(super) struct Durable {
     pub(super) acks: Vec<(SessionId, u64)>,
     pub(super) forked: BTreeSet<FeedId>,
     pub(super) needs_announcing: bool,
+    /// The feeds whose rows have changed.
+    pub(super) grown: Vec<FeedId>,
+    /// Whether one of them has forked or shrunk, which only a comparison shows.
+    pub(super) is_reshaped: bool,
 }
 
 /// The replies of the current input, and the earlier batches that aren't synced yet.
@@ -203,7 +217,7 @@ impl Commits {
         let mut durable = Durable::default();
         while self.unsynced.front().is_some_and(|batch| batch.generation <= generation) {
             let Some(batch) = self.unsynced.pop_front() else { break };
-            synced.advance(batch.position, batch.rows);
+            synced.advance(batch.position, batch.rows, &mut durable);
             for (id, position) in batch.news.held {
                 outbox.push(Output::Held { id, position });
             }

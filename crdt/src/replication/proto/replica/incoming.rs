@@ -46,6 +46,7 @@ impl<B: Base> Replica<B> {
             Some(Message::Hello { version, asks, digest, .. }) => {
                 let theirs = Hash::from_bytes(digest.into());
                 session.on_hello(&mut cx, version, asks, theirs)?;
+                self.sessions.review_sources();
                 if self.synced.digest() == theirs {
                     self.on_equal(now, from).map_err(IngestError::Rows)?;
                 }
@@ -75,7 +76,8 @@ impl<B: Base> Replica<B> {
                 }
             }
             None => {
-                if let Some(proof) = session.on_notice(bytes)? {
+                if let Some(proof) = session.on_notice(&mut cx, bytes)? {
+                    self.sessions.review_sources();
                     self.role.on_proof(&mut self.log, &self.signers, proof)?;
                 }
             }

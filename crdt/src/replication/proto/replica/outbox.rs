@@ -41,6 +41,11 @@ impl Outbox {
         }
     }
 
+    /// Queues a notice that the peer depends on. A driver that gets these polls after each input.
+    pub(super) fn tell(&mut self, to: PublicKey, notice: Notice) {
+        self.notices.push_back((to, notice));
+    }
+
     pub(super) fn pop(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }

@@ -1,5 +1,7 @@
 //! A sync session with one peer. See rules 3 to 6 of the [module](super).
 
+mod announcing;
+mod claims;
 mod gaps;
 mod progress;
 mod receiving;
@@ -15,6 +17,8 @@ use aether_core::{Hash, PublicKey, Time};
 use minicbor::bytes::{ByteArray, ByteVec};
 
 use self::{
+    announcing::Announcing,
+    claims::Claims,
     progress::Progress,
     sending::{PushCursor, SendState},
 };
@@ -34,10 +38,12 @@ use crate::{
     },
 };
 
-/// The protocol version that hellos state.
+/// The protocol version that has notices.
 const VERSION: u8 = 2;
+/// The one in which a replica asks for the entries that it lacks.
+const ASKING_VERSION: u8 = 3;
 
-/// Delay before announcing other authors' entries. A random jitter of up to the same length is
+/// Delay before a hello that announces changes. A random jitter of up to the same length is
 /// added. By then, most peers have received the entries from the author.
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(1);
 /// Interval between comparisons in a session that isn't resting, plus up to half as much jitter.
@@ -74,10 +80,10 @@ impl<B: Base> Context<'_, B> {
         self.now + IDLE_INTERVAL + self.random.jitter(IDLE_INTERVAL / 2)
     }
 
-    fn hello(&self, asks: bool) -> Message {
+    fn hello(&self, version: u8, asks: bool) -> Message {
         let digest = ByteArray::from(*self.synced.digest().as_bytes());
         let feeds = u32::try_from(self.synced.rows().len()).unwrap_or(u32::MAX);
-        Message::Hello { version: VERSION, asks, digest, feeds }
+        Message::Hello { version, asks, digest, feeds }
     }
 }
 
@@ -92,6 +98,15 @@ pub(super) struct PeerRows {
 }
 
 impl PeerRows {
+    /// Returns each of this replica's rows that the peer's differs from, with its feed and that.
+    fn differing<'a>(
+        &'a self,
+        synced: &'a Synced,
+    ) -> impl Iterator<Item = (&'a FeedId, &'a Row, Option<&'a Row>)> {
+        let all = synced.rows().iter().map(|(feed, row)| (feed, row, self.rows.get(feed)));
+        all.filter(|(_, row, theirs)| theirs.map_or(!self.omits_equal, |theirs| theirs != *row))
+    }
+
     /// Whether this replica has synced all of it, and the peer knows which payloads the owners
     /// have discarded.
     pub(super) fn are_covered<B: Base>(
@@ -123,6 +138,10 @@ pub(super) struct Session {
     peer: PublicKey,
     /// The session's number, unique within the replica.
     number: u64,
+    /// The protocol version that this side states.
+    version: u8,
+    claims: Claims,
+    announcing: Announcing,
     receiving: ReceiveWindow,
     awaiting: Awaiting,
     /// The peer's full set of rows, as received so far.
@@ -175,8 +194,11 @@ pub struct SyncPeer {
 }
 
 impl Session {
-    pub(super) fn new(now: Time, (peer, number): SessionId, may_read: bool) -> Self {
+    pub(super) fn new(now: Time, (peer, number): SessionId, may_read: bool, asks: bool) -> Self {
         Self {
+            version: if asks { ASKING_VERSION } else { VERSION },
+            claims: Claims::default(),
+            announcing: Announcing::default(),
             peer,
             number,
             may_read,
@@ -203,6 +225,11 @@ impl Session {
 
     pub(super) const fn may_read(&self) -> bool {
         self.may_read
+    }
+
+    /// Whether both sides ask for the entries that they lack.
+    pub(super) fn is_asking(&self) -> bool {
+        self.version >= ASKING_VERSION && self.progress.version >= Some(ASKING_VERSION)
     }
 
     pub(super) fn status(&self, synced: &Synced) -> SyncPeer {
@@ -241,6 +268,11 @@ impl Session {
         if self.awaits_reply() { self.reply_deadline } else { self.due }
     }
 
+    /// Returns when an announcement is due.
+    pub(super) fn announcement_due(&self) -> Option<Time> {
+        self.announcing.due()
+    }
+
     /// Whether a reply from the peer is outstanding.
     fn awaits_reply(&self) -> bool {
         self.awaits_diff || self.awaiting != Awaiting::Nothing
@@ -249,7 +281,7 @@ impl Session {
     /// Whether entries are in flight in either direction.
     fn is_busy(&self) -> bool {
         let idle = self.sending.walkers.is_empty() && self.sending.unacked.is_empty();
-        !idle || self.receiving.open() > 0
+        !idle || self.receiving.open() > 0 || self.is_asked()
     }
 
     /// Handles the timeout, if it is due. Returns `false` if the session has ended.
@@ -277,7 +309,7 @@ impl Session {
         self.deferrals = 0;
         self.due = cx.next_idle_hello();
         self.reply_deadline = cx.now + REPLY_TIMEOUT;
-        cx.outbox.send(self.peer, cx.hello(true));
+        cx.outbox.send(self.peer, cx.hello(self.version, true));
     }
 
     pub(super) fn on_hello<B: Base>(
@@ -320,11 +352,11 @@ impl Session {
         self.awaits_diff = !is_equal;
         self.advertised = Some(PushCursor::synced(cx));
         self.reply_deadline = cx.now + REPLY_TIMEOUT;
-        cx.outbox.send(self.peer, cx.hello(false));
+        cx.outbox.send(self.peer, cx.hello(self.version, false));
         if !is_equal {
             let rows: Vec<Row> =
                 cx.synced.rows().values().filter(|_| self.may_read).cloned().collect();
-            self.send_rows(cx.outbox, false, &rows);
+            self.send_rows(cx, false, &rows);
         }
         Ok(())
     }
@@ -348,13 +380,14 @@ impl Session {
         Ok(())
     }
 
-    fn send_rows(&self, outbox: &mut Outbox, differing: bool, rows: &[Row]) {
+    fn send_rows<B: Base>(&mut self, cx: &mut Context<'_, B>, differing: bool, rows: &[Row]) {
+        self.announcing.on_rows_sent(cx.synced.position());
         let mut chunks = rows.chunks(MAX_ROWS).peekable();
         loop {
             let chunk = chunks.next().unwrap_or_default();
             let last = chunks.peek().is_none();
             let rows = ByteVec::from(write_rows(chunk));
-            outbox.send(self.peer, Message::Rows { differing, last, rows });
+            cx.outbox.send(self.peer, Message::Rows { differing, last, rows });
             if last {
                 return;
             }
@@ -391,7 +424,8 @@ impl Session {
             self.awaits_diff = false;
         } else {
             self.awaiting = Awaiting::Nothing;
-            self.send_rows(cx.outbox, true, &self.differing(cx.synced.rows(), &rows));
+            let differing = self.differing(cx.synced.rows(), &rows);
+            self.send_rows(cx, true, &differing);
         }
         Ok(Some(PeerRows { rows, omits_equal: differing, pending_hello }))
     }
@@ -427,8 +461,9 @@ impl Session {
     fn find_missing<B: Base>(
         &mut self,
         cx: &mut Context<'_, B>,
-        &PeerRows { ref rows, omits_equal, .. }: &PeerRows,
+        theirs: &PeerRows,
     ) -> Result<(), B::Error> {
+        let &PeerRows { ref rows, omits_equal, .. } = theirs;
         // The peer compared against the tip that we advertised, and more entries may have been
         // written since. If the peer's row differs, the loop below handles that.
         let synced = PushCursor::synced(cx);
@@ -436,25 +471,36 @@ impl Session {
         let named = cx.signers.feed().and_then(|own| rows.get(&own));
         let has = named.map_or(if omits_equal { advertised.tip.number } else { 0 }, Row::top);
         self.sending.confirmed = self.sending.confirmed.max(has);
+        if self.is_asking() {
+            self.note_claims(cx, theirs)?;
+            return self.await_request(cx, theirs, advertised);
+        }
         self.sending.walkers.clear();
         self.sending.own = self.may_read.then_some(advertised);
-        for (feed, row) in cx.synced.rows().iter().filter(|_| self.may_read) {
-            let theirs = rows.get(feed);
-            let empty = Row::empty(*feed);
-            if (omits_equal && theirs.is_none()) || theirs == Some(row) {
-                continue;
-            }
-            let theirs = theirs.unwrap_or(&empty);
-            if row.evidence().is_some() && row.evidence() != theirs.evidence() {
+        let may_read = self.may_read;
+        for (feed, row, theirs) in theirs.differing(cx.synced).filter(|_| may_read) {
+            if row.evidence().is_some() && row.evidence() != theirs.and_then(Row::evidence) {
                 self.send_evidence(cx, feed)?;
             }
-            if cx.signers.feed() == Some(*feed) {
-                self.sending.own = None;
-            }
-            let is_forked = row.evidence().is_some() || theirs.evidence().is_some();
-            for walker in cx.log.store().ways(feed, theirs.tips(), is_forked)? {
-                self.sending.advance(cx.log.store(), walker, synced.local)?;
-            }
+            self.queue_feed(cx, row, theirs)?;
+        }
+        Ok(())
+    }
+
+    /// Queues the entries of a feed that come after the peer's row.
+    fn queue_feed<B: Base>(
+        &mut self,
+        cx: &Context<'_, B>,
+        ours: &Row,
+        theirs: Option<&Row>,
+    ) -> Result<(), B::Error> {
+        if cx.signers.feed() == Some(ours.feed()) {
+            self.sending.own = None;
+        }
+        let is_forked = ours.evidence().or(theirs.and_then(Row::evidence)).is_some();
+        let own = PushCursor::synced(cx).local;
+        for walker in cx.log.store().ways(&ours.feed(), theirs.map_or(&[], Row::tips), is_forked)? {
+            self.sending.advance(cx.log.store(), walker, own)?;
         }
         Ok(())
     }

@@ -9,9 +9,11 @@ use aether_core::{PublicKey, Time};
 
 use super::{
     Warning,
+    commits::Durable,
     outbox::Outbox,
     session::{Context, Session, SessionId},
     signers::Signers,
+    sources::Sources,
     space_log::SpaceLog,
 };
 use crate::log::proto::{id::FeedId, rows::Base};
@@ -22,11 +24,33 @@ pub(super) struct Sessions {
     max: usize,
     /// Number of sessions started so far.
     started: u64,
+    /// Set if this replica asks for the entries that it lacks.
+    sources: Option<Sources>,
 }
 
 impl Sessions {
     pub(super) const fn new(max: usize) -> Self {
-        Self { by_peer: BTreeMap::new(), max, started: 0 }
+        Self { by_peer: BTreeMap::new(), max, started: 0, sources: None }
+    }
+
+    /// Makes the sessions that start from now on ask for entries.
+    pub(super) fn ask_for_entries(&mut self, me: &PublicKey) {
+        self.sources = Some(Sources::new(me));
+    }
+
+    /// Has the peers whose announcements are wanted chosen anew.
+    pub(super) const fn review_sources(&mut self) {
+        if let Some(sources) = &mut self.sources {
+            sources.is_stale = true;
+        }
+    }
+
+    /// Sends the requests and announcements that an input has made due.
+    pub(super) fn after_input<B: Base>(&mut self, cx: &mut Context<'_, B>) {
+        if let Some(sources) = &mut self.sources {
+            sources.tend(&mut self.by_peer, cx);
+            self.by_peer.values_mut().for_each(|session| session.announce(cx));
+        }
     }
 
     pub(super) fn get(&self, peer: &PublicKey) -> Option<&Session> {
@@ -85,7 +109,8 @@ impl Sessions {
             return cx.outbox.close(peer, None);
         }
         self.started += 1;
-        let mut session = Session::new(cx.now, (peer, self.started), cx.log.may_read(&peer));
+        let asks = self.sources.is_some();
+        let mut session = Session::new(cx.now, (peer, self.started), cx.log.may_read(&peer), asks);
         if opens {
             session.send_hello(cx);
         }
@@ -94,6 +119,7 @@ impl Sessions {
 
     pub(super) fn remove(&mut self, peer: &PublicKey) {
         self.by_peer.remove(peer);
+        self.review_sources();
     }
 
     pub(super) fn close_all(&mut self, outbox: &mut Outbox) {
@@ -105,6 +131,7 @@ impl Sessions {
         for (peer, session) in &mut self.by_peer {
             session.admit(log.may_read(peer));
         }
+        self.review_sources();
     }
 
     /// Schedules a hello to announce entries that aren't pushed, which peers may not have yet.
@@ -141,21 +168,35 @@ impl Sessions {
     pub(super) fn on_synced<B: Base>(
         &mut self,
         cx: &mut Context<'_, B>,
+        durable: &Durable,
         is_all_synced: bool,
     ) -> Result<(), B::Error> {
         let due = cx.next_idle_hello();
+        let soon = durable.needs_announcing.then(|| cx.next_announcement());
+        // Discarded payloads are dropped once a comparison shows that a peer knows of it.
+        let needs_comparing = durable.is_reshaped || cx.log.store().is_dropping();
         self.iter_mut().try_for_each(|session| {
             session.wake(cx.now, due, is_all_synced);
+            if let Some(soon) = soon.filter(|_| needs_comparing || !session.hears_announcements()) {
+                session.compare_by(soon);
+            }
+            session.note_grown(cx, &durable.grown);
             session.pump(cx)
         })
     }
 
     pub(super) fn tick<B: Base>(&mut self, cx: &mut Context<'_, B>) {
+        let before = self.by_peer.len();
         self.by_peer.retain(|_, session| session.tick(cx));
+        if self.by_peer.len() < before {
+            self.review_sources();
+        }
     }
 
-    /// Returns when [`tick`](Self::tick) has work.
+    /// Returns when a timeout has work.
     pub(super) fn due(&self) -> Option<Time> {
-        self.iter().map(Session::deadline).filter(|at| *at < Time::MAX).min()
+        let deadlines = self.iter().map(Session::deadline).filter(|at| *at < Time::MAX);
+        let announcements = self.iter().filter_map(Session::announcement_due);
+        deadlines.chain(announcements).chain(self.sources.as_ref().and_then(|it| it.due)).min()
     }
 }

@@ -1,6 +1,7 @@
 //! Scripted tests for each rule of the [module](super): a replica whose disk is synced manually,
 //! and peers that send scripted messages.
 
+mod asking;
 mod authority;
 mod chains;
 mod clocks;

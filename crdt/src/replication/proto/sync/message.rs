@@ -51,7 +51,7 @@ pub enum Message {
     /// A digest of the sender's state. At most 60 bytes.
     #[n(0)]
     Hello {
-        /// The protocol version, 1 or 2. Later versions may send any value.
+        /// The protocol version, 1 to 3. Later versions may send any value.
         #[n(0)]
         version: u8,
         /// Whether the receiver should reply with its own hello.

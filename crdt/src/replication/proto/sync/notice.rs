@@ -1,4 +1,5 @@
-//! Notices: the messages of version 2, in which a replica explains why it says no.
+//! Notices: the messages of version 2, in which a replica explains why it says no, and those of
+//! version 3, by which it announces entries and asks for them.
 
 use aether_core::wire::{WireError, from_cbor, to_cbor};
 use minicbor::{Decode, Encode, bytes::ByteVec};
@@ -33,6 +34,42 @@ pub enum Notice {
         #[n(1)]
         reason: u8,
     },
+    /// The sender wants the receiver's announcements, or no longer does.
+    #[n(14)]
+    Follow {
+        /// Whether it does.
+        #[n(0)]
+        is_on: bool,
+    },
+    /// An announcement: these feeds have grown since the last announcement or comparison.
+    #[n(15)]
+    Grown {
+        /// At most [`MAX_ROWS`](super::MAX_ROWS) feeds, each with its highest number (8 bytes).
+        #[n(0)]
+        tops: ByteVec,
+        /// A number for the sender's state, which a request repeats.
+        #[n(1)]
+        mark: u64,
+    },
+    /// A request for the entries that come after these rows. `Done` follows them.
+    #[n(16)]
+    Want {
+        /// The sender's rows for the feeds in which it is behind, as in a comparison.
+        #[n(0)]
+        rows: ByteVec,
+        /// Whether this is the last part of the request.
+        #[n(1)]
+        last: bool,
+        /// The mark of the last announcement that has arrived, or 0.
+        #[n(2)]
+        mark: u64,
+    },
+    /// The sender has sent what it was asked for, or has stopped.
+    #[n(17)]
+    Done,
+    /// The sender takes back its request.
+    #[n(18)]
+    Stop,
 }
 
 impl Notice {
@@ -46,7 +83,7 @@ impl Notice {
         within(bytes.len(), MAX_MESSAGE)?;
         let mut ahead = minicbor::Decoder::new(bytes);
         ahead.array().map_err(|_| WireError::Cbor)?;
-        if !matches!(ahead.u32(), Ok(11..=13)) {
+        if !matches!(ahead.u32(), Ok(11..=18)) {
             return Ok(None);
         }
         let notice = from_cbor(bytes)?;

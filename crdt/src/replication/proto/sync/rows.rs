@@ -12,6 +12,7 @@ use crate::log::proto::{
 };
 
 const ROWS: Domain = Domain::new("aether 2026-11 sync rows v1");
+const TOP_LEN: usize = FeedId::LEN + 8;
 
 /// A summary of one feed on a replica. Two replicas with equal rows for a feed retain the same
 /// entries and the same evidence.
@@ -167,6 +168,25 @@ pub fn read_rows(bytes: &[u8]) -> Result<Option<Vec<Row>>, WireError> {
     }
     let ascending = rows.is_sorted_by(|one, next| one.feed < next.feed);
     Ok((ascending && rows.iter().all(Row::is_valid)).then_some(rows))
+}
+
+/// Encodes feeds, each with its highest number.
+pub(crate) fn write_tops(tops: &[(FeedId, u64)]) -> Vec<u8> {
+    let mut writer = Writer::with_capacity(tops.len() * TOP_LEN);
+    for (feed, top) in tops {
+        feed.write(&mut writer);
+        writer.u64(*top);
+    }
+    writer.finish()
+}
+
+/// Decodes the output of [`write_tops`], for at most [`MAX_ROWS`] feeds.
+pub(crate) fn read_tops(bytes: &[u8]) -> Option<Vec<(FeedId, u64)>> {
+    let read = |top: &[u8]| {
+        let mut reader = Reader::new(top);
+        Some((FeedId::read(&mut reader).ok()?, reader.u64().ok()?))
+    };
+    (bytes.len() <= MAX_ROWS * TOP_LEN).then(|| bytes.chunks(TOP_LEN).map(read).collect())?
 }
 
 /// Returns the digest of rows given in any order. Digests are equal exactly if the rows are. Empty

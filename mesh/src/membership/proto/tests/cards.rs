@@ -91,7 +91,7 @@ fn a_later_releases_card_verifies_and_is_passed_on_byte_for_byte() {
     let bytes = later_card(3, vec!["/memory/3".into()], "new");
     fixture.says(3, hello([Update::Card(wire::from_cbor(&bytes).unwrap())]));
     assert_eq!((fixture.joined(), fixture.forgers()), (vec![(peer(3), 1)], vec![]));
-    let news = fixture.updates_for(2);
+    let news = fixture.news();
     let passed_on = news.iter().find_map(|update| match update {
         Update::Card(card) if card.peer() == peer(3) => Some(wire::to_cbor(card)),
         _ => None,
@@ -161,7 +161,7 @@ fn another_profile_is_signed_and_reported() {
     fixture.handle(Input::Profile(other.clone()));
     let own = fixture.roster.card().clone();
     assert_eq!((own.revision, &own.profile, own.verify(&mesh())), (2, &other, Ok(())));
-    assert!(fixture.updates_for(2).contains(&Update::Card(own)));
+    assert!(fixture.news().contains(&Update::Card(own)));
 }
 
 #[test]

@@ -256,6 +256,7 @@ fn in_a_crowd_only_connected_members_are_asked_to_probe() {
     let mut fixture = Fixture::with_members(Config::default(), 2..10);
     fixture.roster = fixture.roster.with_max_connected(7);
     fixture.handle(Input::Connected { peer: peer(2) });
+    fixture.handle(Input::Connected { peer: peer(5) });
     fixture.answering.remove(&peer(5));
     fixture.pass_ms(9000);
     let asked: BTreeSet<_> = fixture.ping_requests().iter().map(|(to, _, _)| *to).collect();

@@ -11,7 +11,7 @@ fn a_failed_probe_is_gossiped_and_the_suspect_notified() {
     fixture.handle(Input::Disconnected { peer: peer(5) });
     fixture.pass_ms(1500);
     assert!(fixture.suspects(5));
-    assert!(fixture.updates_for(2).contains(&suspect(5, 1)));
+    assert!(fixture.news().contains(&suspect(5, 1)));
     fixture.pings.clear();
     fixture.pass_ms(2500);
     let notified = fixture.pings.iter().find(|(_, to, _)| *to == peer(5));
@@ -51,7 +51,6 @@ fn a_suspect_hears_of_it_however_often_it_was_reported() {
     fixture.answering.remove(&peer(5));
     fixture.handle(Input::Disconnected { peer: peer(5) });
     fixture.pass_ms(1500);
-    while fixture.updates_for(2).contains(&suspect(5, 1)) {}
     fixture.pings.clear();
     fixture.pass_ms(2000);
     let notified = fixture.pings.iter().find(|(_, to, _)| *to == peer(5)).expect("a probe");
@@ -132,21 +131,19 @@ fn a_suspicion_of_ours_is_refuted_by_a_higher_revision() {
     fixture.says(2, hello([suspect(ME, 1)]));
     let own = fixture.roster.card().clone();
     assert_eq!((own.life, own.revision, own.verify(&mesh())), (INCARNATION, 2, Ok(())));
-    assert!(fixture.updates_for(3).contains(&Update::Card(own)));
+    assert!(fixture.news().contains(&Update::Card(own)));
 }
 
 #[test]
 fn a_suspicion_of_an_earlier_card_of_ours_is_sent_the_last() {
     let mut fixture = Fixture::with_members(Config::default(), [2, 3]);
     fixture.says(2, hello([suspect(ME, 1)]));
-    for _ in 0..20 {
-        fixture.updates_for(3);
-    }
+    fixture.news();
     let own = Update::Card(fixture.roster.card().clone());
-    assert!(!fixture.updates_for(3).contains(&own), "it was told often enough");
+    assert!(!fixture.news().contains(&own), "it is no news any more");
     fixture.says(2, hello([suspect(ME, 1)]));
     assert_eq!(fixture.roster.card().revision, 2);
-    assert!(fixture.updates_for(3).contains(&own));
+    assert!(fixture.news().contains(&own));
 }
 
 #[test]
@@ -170,6 +167,49 @@ fn a_refutation_clears_the_suspicion_whoever_brings_it() {
     assert!(fixture.suspects(5));
     fixture.says(2, hello([Update::Card(card(5, 2))]));
     assert!(!fixture.suspects(5));
+}
+
+/// Returns the roster of a large mesh that is connected to the members 2 to 9.
+fn large() -> Fixture {
+    let mut fixture = Fixture::with_members(Config::default(), 2..60);
+    fixture.roster = fixture.roster.with_max_connected(16);
+    (2..10).for_each(|n| fixture.handle(Input::Connected { peer: peer(n) }));
+    fixture.outputs.clear();
+    fixture
+}
+
+fn pings_to(fixture: &Fixture, n: u8) -> usize {
+    fixture.pings.iter().filter(|(_, to, _)| *to == peer(n)).count()
+}
+
+#[test]
+fn a_distant_suspect_is_probed_only_if_it_does_not_refute_and_removed_only_if_that_fails() {
+    for (refutes, answers) in [(true, false), (false, true), (false, false)] {
+        let mut fixture = large();
+        fixture.answering.retain(|key| answers || *key != peer(40));
+        fixture.says(2, hello([suspect(40, 1)]));
+        assert!(fixture.news().contains(&suspect(40, 1)));
+        fixture.pass_ms(11_000);
+        assert_eq!(pings_to(&fixture, 40), 0);
+        if refutes {
+            fixture.says(2, hello([Update::Card(card(40, 2))]));
+        }
+        fixture.pass_ms(5000);
+        assert_eq!(pings_to(&fixture, 40), usize::from(!refutes));
+        assert_eq!(fixture.knows(40), refutes || answers);
+    }
+}
+
+#[test]
+fn in_a_large_mesh_only_connected_and_unreachable_members_are_probed() {
+    let mut fixture = large();
+    fixture.pass_ms(80_000);
+    assert!((2..60).all(|n| (pings_to(&fixture, n) >= 9) == (n < 10)));
+    assert!((10..60).all(|n| pings_to(&fixture, n) == 0));
+    fixture.answering.remove(&peer(40));
+    fixture.roster.on_unreachable(fixture.now, peer(40));
+    fixture.pass_ms(16_000);
+    assert_eq!(fixture.left(), [(peer(40), false)]);
 }
 
 // Rule 4: death.

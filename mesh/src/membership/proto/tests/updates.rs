@@ -1,25 +1,27 @@
-//! Rules 6 to 8: piggyback, leaving, bounds.
+//! Rules 6 to 8: news, leaving, bounds.
 
 use super::*;
 
-// Rule 6: piggyback.
+// Rule 6: news.
 
 #[test]
-fn an_update_is_reported_a_bounded_number_of_times() {
-    let mut fixture = Fixture::with_members(Config::default(), 2..8);
-    for _ in 0..100 {
-        fixture.updates_for(2);
+fn news_is_passed_on_at_once_to_a_few_and_only_once() {
+    let mut fixture = Fixture::with_members(Config::default(), 2..60);
+    (2..20).for_each(|n| fixture.handle(Input::Connected { peer: peer(n) }));
+    fixture.outputs.clear();
+    for _ in 0..2 {
+        fixture.says(50, hello([Update::Card(card(50, 2))]));
     }
-    fixture.says(2, hello([Update::Card(card(3, 2))]));
-    let update = Update::Card(card(3, 2));
-    let notified = (0..100).filter(|_| fixture.updates_for(2).contains(&update)).count();
-    assert_eq!(notified, 9, "3 · log2(8)");
+    let sent = fixture.sent();
+    assert!((2..=4).contains(&sent.len()), "{sent:?}");
+    assert!(sent.iter().all(|(to, _)| fixture.roster.connected.contains(to)));
+    fixture.pass_ms(60_000);
+    assert_eq!(fixture.news(), []);
 }
 
 #[test]
 fn pings_carry_every_card_in_the_end() {
     let mut fixture = Fixture::with_members(Config::default(), 2..8);
-    while !fixture.updates_for(2).is_empty() {}
     fixture.pass_ms(60_000);
     fixture.pings.clear();
     fixture.pass_ms(600_000);
@@ -35,18 +37,19 @@ fn pings_carry_every_card_in_the_end() {
 }
 
 #[test]
-fn a_message_carries_a_bounded_number_of_updates_the_least_reported_first() {
-    let mut fixture = Fixture::with_members(Config::default(), 2..102);
-    let mut notified = BTreeSet::new();
-    for _ in 0..7 {
-        let news = fixture.updates_for(2);
-        assert_eq!(news.len(), MAX_UPDATES);
-        notified.extend(news.into_iter().filter_map(|update| match update {
-            Update::Card(card) => Some(card.peer()),
-            Update::Suspect { .. } => None,
-        }));
+fn much_news_goes_in_several_messages() {
+    let mut fixture = Fixture::with_members(Config::default(), [2]);
+    fixture.handle(Input::Connected { peer: peer(2) });
+    fixture.outputs.clear();
+    (3..103).for_each(|n| fixture.says(n, hello([Update::Card(card(n, 1))])));
+    fixture.pass_ms(50);
+    let mut sizes = Vec::new();
+    for (_, message) in fixture.sent() {
+        if let Message::Hello { updates } = message {
+            sizes.push(updates.len());
+        }
     }
-    assert_eq!(notified.len(), 100);
+    assert_eq!((sizes.iter().sum::<usize>(), sizes.iter().max()), (100, Some(&MAX_UPDATES)));
 }
 
 #[test]
@@ -92,7 +95,7 @@ fn a_farewell_removes_at_once_and_is_passed_on() {
     let mut fixture = Fixture::with_members(Config::default(), [2, 3]);
     fixture.says(3, hello([Update::Card(farewell(3, 2))]));
     assert_eq!(fixture.left(), [(peer(3), true)]);
-    assert!(fixture.updates_for(2).contains(&Update::Card(farewell(3, 2))));
+    assert!(fixture.news().contains(&Update::Card(farewell(3, 2))));
     fixture.says(2, hello([Update::Card(card(3, 1)), Update::Card(card(3, 2))]));
     assert!(!fixture.knows(3));
     // An unknown peer that leaves gets a tombstone, so an older card of that peer is ignored if it
@@ -100,21 +103,6 @@ fn a_farewell_removes_at_once_and_is_passed_on() {
     fixture.says(2, hello([Update::Card(farewell(4, 2)), Update::Card(card(4, 1))]));
     assert!(!fixture.knows(4));
     assert_eq!(fixture.left(), []);
-}
-
-#[test]
-fn at_rest_few_pings_carry_a_card_and_after_a_change_all_do() {
-    let mut fixture = Fixture::with_members(Config::default(), 2..6);
-    let cards_in_16_pings = |fixture: &mut Fixture| {
-        fixture.pings.clear();
-        fixture.pass_ms(16_000);
-        assert_eq!(fixture.pings.len(), 16);
-        fixture.pings.iter().filter(|(_, _, updates)| !updates.is_empty()).count()
-    };
-    fixture.pass_ms(60_000);
-    assert_eq!(cards_in_16_pings(&mut fixture), 2);
-    fixture.says(2, hello([Update::Card(card(2, 2))]));
-    assert_eq!(cards_in_16_pings(&mut fixture), 16);
 }
 
 // Rule 8: bounds.
@@ -151,7 +139,7 @@ fn news_is_bounded_however_many_come_and_go() {
     for n in 2..200 {
         fixture.says(2, hello([Update::Card(card(n, 1)), Update::Card(farewell(n, 2))]));
     }
-    let most = fixture.roster.updates.take(usize::MAX, 1).len();
+    let most = fixture.roster.updates.pending.len();
     assert!(most <= 4, "{most} updates wait");
 }
 

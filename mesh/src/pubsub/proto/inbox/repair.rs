@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use aether_core::PublicKey;
+use aether_core::{
+    PublicKey,
+    ring::{self, Place},
+};
 use rand_chacha::{ChaCha12Rng, rand_core::Rng as _};
 
 use super::{Inbox, types::Output};
@@ -130,16 +133,32 @@ impl Inbox {
             return;
         }
         topic.tips_at = now + self.config.tips_interval;
-        let mut tips = Vec::new();
+        let successor = topic.is_ring.then(|| successor(&self.me, &topic.neighbours)).flatten();
+        let is_new = std::mem::replace(&mut topic.successor, successor) != successor;
+        let (mut tips, mut news) = (Vec::new(), Vec::new());
         for (author, stream) in &mut topic.streams {
-            if now < stream.active + idle && stream.aged > 1 {
+            if now >= stream.active + idle {
+                stream.tips_left = 0;
+            } else if stream.aged > 1 && (successor.is_none() || is_new || stream.tips_left > 0) {
+                // Only the final position counts.
+                stream.tips_left -= u8::from(stream.aged == stream.next).min(stream.tips_left);
                 tips.push(stream.tip(*author, stream.aged));
+                if successor.is_none() && stream.told_to_all < stream.aged {
+                    stream.told_to_all = stream.aged;
+                    news.push(stream.tip(*author, stream.aged));
+                }
             }
             stream.aged = stream.next;
         }
-        if let Some(to) = pick(&topic.neighbours, &mut self.rng) {
-            self.send_tips(topic_id, to, tips);
+        let Some(first) = successor.or_else(|| pick(&topic.neighbours, &mut self.rng)) else {
+            return;
+        };
+        let others = topic.neighbours.iter().filter(|peer| **peer != first && !news.is_empty());
+        for to in others.copied().collect::<Vec<_>>() {
+            let of_others = news.iter().filter(|tip| tip.author != to).copied();
+            self.send_tips(topic_id, to, of_others.collect());
         }
+        self.send_tips(topic_id, first, tips);
     }
 
     /// Sends stream positions, or a random contiguous subset of them if they don't all fit in a
@@ -177,4 +196,10 @@ fn below(rng: &mut ChaCha12Rng, n: usize) -> usize {
 
 fn pick(peers: &BTreeSet<PublicKey>, rng: &mut ChaCha12Rng) -> Option<PublicKey> {
     peers.iter().nth(below(rng, peers.len())).copied()
+}
+
+/// Returns the neighbour that follows this node on the first ring.
+fn successor(me: &PublicKey, neighbours: &BTreeSet<PublicKey>) -> Option<PublicKey> {
+    let (place, side) = (Place::of(me), ring::sides(0..1).next()?);
+    neighbours.iter().copied().min_by_key(|peer| place.distance(&Place::of(peer), side))
 }

@@ -7,6 +7,10 @@ use aether_core::{PublicKey, Time};
 use super::lag::Lag;
 use crate::{link::proto::Tip, pubsub::proto::envelope::Envelope};
 
+/// How often an envelope makes a node send its position along the ring. So the tip after a burst is
+/// repeated, since a neighbour ignores tips while envelopes arrive.
+const TIPS_PER_ENVELOPE: u8 = 1;
+
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) incarnation: u64,
@@ -19,6 +23,10 @@ pub(super) struct Stream {
     /// The value of `next` when positions were last sent to a neighbour. Gossip has had time to
     /// deliver the earlier envelopes, so a peer that lacks them has lost them.
     pub(super) aged: u64,
+    /// How many more times the position is sent along the ring.
+    pub(super) tips_left: u8,
+    /// The last position that all neighbours were sent.
+    pub(super) told_to_all: u64,
     /// Time of the stream's last activity.
     pub(super) active: Time,
     pub(super) lag: Lag,
@@ -66,6 +74,8 @@ impl Stream {
             floor: envelope.number,
             next: if young { 1 } else { envelope.number },
             aged: 1,
+            tips_left: 0,
+            told_to_all: 0,
             active: now,
             lag: Lag::default(),
             live: None,
@@ -92,6 +102,7 @@ impl Stream {
     /// skew.
     pub(super) fn on_gossip(&mut self, number: u64, ahead: i64) {
         self.ahead = ahead;
+        self.tips_left = self.tips_left.saturating_add(TIPS_PER_ENVELOPE);
         self.live = Some(self.live.map_or(number, |live| live.min(number)));
     }
 
@@ -112,6 +123,7 @@ impl Stream {
     /// Records that the envelope with this number arrived in a repair response, and schedules the
     /// next request for `retry_at`.
     pub(super) fn on_response(&mut self, number: u64, retry_at: Time) {
+        self.tips_left = self.tips_left.saturating_add(TIPS_PER_ENVELOPE);
         self.gap.resume = Some(number.saturating_add(1));
         self.gap.request_at = retry_at;
     }
@@ -125,6 +137,7 @@ impl Stream {
     /// Advances the stream past an envelope that this node has just published.
     pub(super) fn publish(&mut self, envelope: &Envelope, now: Time) {
         self.active = now;
+        self.tips_left = self.tips_left.saturating_add(TIPS_PER_ENVELOPE);
         self.next = envelope.number + 1;
     }
 

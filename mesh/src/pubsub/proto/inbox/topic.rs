@@ -23,6 +23,10 @@ pub(super) struct Topic {
     pub(super) held_bytes: usize,
     pub(super) recent: RecentCache,
     pub(super) tips_at: Time,
+    /// Whether the subscribers are known to form a ring.
+    pub(super) is_ring: bool,
+    /// The neighbour on the ring that was last sent tips.
+    pub(super) successor: Option<PublicKey>,
     pub(super) reports: Reports,
 }
 
@@ -37,6 +41,8 @@ impl Topic {
             held_bytes: 0,
             recent: RecentCache::default(),
             tips_at,
+            is_ring: false,
+            successor: None,
             reports: Reports::default(),
         }
     }

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use aether_core::Time;
+use aether_core::{Time, backoff::Backoff};
 
 use super::{
-    Announcement, Config, Directory, Health, Instance, Load, Output, Refusal,
+    Announcement, Config, Directory, Health, Instance, Load, Output, Refusal, SLOW_REFRESH,
     announcement::check_fits,
 };
 
@@ -17,6 +17,8 @@ pub(super) struct LocalInstances {
     /// The last announcement and its signing time.
     pub(super) announced: Option<(Announcement, Time)>,
     refresh: Time,
+    /// The refreshes in a row for which there was no other reason than time.
+    quiet_refreshes: u32,
     stopped: bool,
 }
 
@@ -38,6 +40,11 @@ impl LocalInstances {
         let refresh = (!announced.instances.is_empty()).then_some(self.refresh);
         let load = self.has_load_drifted().then(|| *at + config.load_interval);
         refresh.into_iter().chain(load).min()
+    }
+
+    pub(super) fn refresh_by(&mut self, due: Time) {
+        self.refresh = self.refresh.min(due);
+        self.quiet_refreshes = 0;
     }
 
     fn get_mut(&mut self, service: &str, id: u64) -> Option<&mut Instance> {
@@ -140,6 +147,11 @@ impl Directory {
             announcement.expect("instances were checked against the limits when added");
         self.outputs.push_back(Output::Announce(announcement.bytes().clone()));
         self.local.announced = Some((announcement, self.now));
-        self.local.refresh = self.now + self.jittered(self.config.refresh);
+        let is_quiet = self.now >= self.local.refresh && self.relies_on_members();
+        let count = if is_quiet { self.local.quiet_refreshes.saturating_add(1) } else { 0 };
+        let refresh = self.config.refresh;
+        let wait = Backoff::new(refresh, SLOW_REFRESH.max(refresh)).nth(count);
+        self.local.quiet_refreshes = count;
+        self.local.refresh = self.now + self.jittered(wait);
     }
 }

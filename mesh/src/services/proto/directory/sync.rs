@@ -38,7 +38,9 @@ impl Directory {
         if self.neighbours.len() < self.config.max_neighbours {
             self.neighbours.entry(peer).or_insert(RateWindow { since: self.now, pages: 0 });
         }
-        self.start_sync(peer);
+        if !self.relies_on_members() || self.finished_syncs as usize + self.syncs.len() < 2 {
+            self.start_sync(peer);
+        }
     }
 
     /// Starts a sync with a node, unless one is running already or the limit is reached.
@@ -101,9 +103,9 @@ impl Directory {
         };
         if asked == NEWEST
             && let Some((own, signed)) = &self.local.announced
-            && self.now.since(*signed) < self.config.ttl
+            && (self.now.since(*signed) < self.config.ttl || self.relies_on_members())
         {
-            append(own, self.now.since(*signed));
+            append(own, self.now.since(*signed).min(self.config.ttl - self.config.refresh));
         }
         let mut below = None;
         for (number, announcement, expires) in self.table.learnt_before(asked) {
@@ -134,6 +136,7 @@ impl Directory {
                 return;
             }
         }
+        self.finished_syncs = self.finished_syncs.saturating_add(below.is_none().into());
         if let Some(below) = below.filter(|below| *below < asked && pages < self.config.max_pages) {
             let deadline = self.now + self.config.ask_timeout;
             self.syncs.insert(from, SyncRequest { below, pages, tries: 1, deadline });

@@ -38,6 +38,7 @@ struct Node {
     announcement: Announcement,
     /// The estimated signing time plus `ttl`.
     expires: Time,
+    inserted: Time,
     number: u64,
 }
 
@@ -89,7 +90,7 @@ impl Table {
         self.next_number += 1;
         self.learnt.insert(number, peer);
         self.tombstones.remove(&peer);
-        self.nodes.insert(peer, Node { announcement, expires, number });
+        self.nodes.insert(peer, Node { announcement, expires, inserted: now, number });
         left_out
     }
 
@@ -121,12 +122,26 @@ impl Table {
         self.nodes.get(peer).map(|node| node.announcement.life).or_else(gone)
     }
 
-    pub(super) fn remove_expired(&mut self, now: Time, max_gone: usize) {
+    /// Removes the expired announcements. Those that `lasts` spares, by their node, incarnation and
+    /// time here, get another `ttl`.
+    pub(super) fn remove_expired(
+        &mut self,
+        now: Time,
+        config: &Config,
+        lasts: impl Fn(&PublicKey, u64, Duration) -> bool,
+    ) {
         while let Some((expires, peer)) = self.expiries.first().copied() {
             if expires > now {
                 break;
             }
-            self.remove(now, &peer, (0, 0), max_gone);
+            match self.nodes.get_mut(&peer) {
+                Some(node) if lasts(&peer, node.announcement.life, now.since(node.inserted)) => {
+                    node.expires = now + config.ttl;
+                    self.expiries.pop_first();
+                    self.expiries.insert((node.expires, peer));
+                }
+                _ => self.remove(now, &peer, (0, 0), config.max_gone),
+            }
         }
     }
 

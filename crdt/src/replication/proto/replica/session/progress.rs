@@ -20,7 +20,7 @@ use crate::{
             outbox::Outbox,
             role::prove_expulsion,
             signers::Signers,
-            types::{Fault, Warning},
+            types::{Fault, IngestError, Warning},
         },
         sync::{Notice, Reason, Row},
     },
@@ -95,21 +95,34 @@ impl Session {
 
     /// Handles a notice, and ignores the messages of later releases. Returns the proof that a
     /// denial has.
-    pub(crate) fn on_notice(&mut self, bytes: &[u8]) -> Result<Option<Vec<ByteVec>>, Fault> {
+    pub(crate) fn on_notice<B: Base>(
+        &mut self,
+        cx: &mut Context<'_, B>,
+        bytes: &[u8],
+    ) -> Result<Option<Vec<ByteVec>>, IngestError<B::Error>> {
+        let is_asking = self.is_asking();
         let progress = &mut self.progress;
-        match Notice::decode(bytes).map_err(|_| Fault::Malformed)? {
-            Some(Notice::Denied { proof }) => {
+        let Some(notice) = Notice::decode(bytes).map_err(|_| Fault::Malformed)? else {
+            return Ok(None);
+        };
+        match notice {
+            Notice::Denied { proof } => {
                 progress.denials_received = progress.denials_received.saturating_add(1);
                 return Ok(Some(proof));
             }
-            Some(Notice::Admitted) => {
+            Notice::Admitted => {
                 progress.denials_received = 0;
                 progress.gaps = Gaps::default();
             }
-            Some(Notice::Rejected { entry, reason }) => {
+            Notice::Rejected { entry, reason } => {
                 progress.gaps.reject(&EntryId::from(entry).feed, Reason::from_number(reason));
             }
-            None => {}
+            _ if !is_asking => {}
+            Notice::Follow { is_on } => self.announcing.is_follower = is_on,
+            Notice::Grown { tops, mark } => self.on_grown(cx, &tops, mark)?,
+            Notice::Want { rows, last, mark } => self.on_want(cx, &rows, last, mark)?,
+            Notice::Done => self.on_done(),
+            Notice::Stop => self.on_stop(cx),
         }
         Ok(None)
     }

@@ -24,6 +24,7 @@ impl Session {
     pub(crate) fn on_entry(&mut self, now: Time, n: u64, bytes: usize) -> Result<(), Fault> {
         // On a slow link, the hello or its answer waits behind entries.
         self.reply_deadline = now + REPLY_TIMEOUT;
+        self.claims.entry_at = now;
         if self.receiving.begin(n, bytes) { Ok(()) } else { Err(Fault::Unasked) }
     }
 
@@ -39,6 +40,7 @@ impl Session {
         match intake {
             Intake::Accepted(id, placed) if placed.is_kept() => {
                 self.progress.gaps.advance(&id.feed, id.number);
+                self.announcing.note_held(id.feed, id.number);
                 return false;
             }
             Intake::Staged => return false,

@@ -25,7 +25,7 @@ use crate::{
             late_feeds,
             types::{Fault, IngestError},
         },
-        sync::{MAX_UNACKED, MAX_UNACKED_BYTES, Message},
+        sync::{MAX_UNACKED, MAX_UNACKED_BYTES, Message, Notice},
     },
 };
 
@@ -69,6 +69,8 @@ pub(super) struct SendState {
     pub(super) confirmed: u64,
     /// Chains that the peer requested: the next entry, and the number at which to stop.
     pub(super) chains: VecDeque<(Walker, u64)>,
+    /// Set while a request is answered: the last position that it covers.
+    turn: Option<Position>,
     /// Whether entries wait, because the stream is congested.
     is_paused: bool,
 }
@@ -91,6 +93,36 @@ impl SendState {
         }
         let all = self.bytes.saturating_add(bytes);
         self.unacked.is_empty() || (self.unacked.len() < MAX_UNACKED && all <= MAX_UNACKED_BYTES)
+    }
+
+    /// Whether the peer gets the local feed's new entries without asking.
+    pub(super) fn is_pushing<B: Base>(&self, cx: &Context<'_, B>) -> bool {
+        let own = local_feed(cx);
+        self.own.is_some() || self.walkers.values().any(|walker| Some(walker.local()) == own)
+    }
+
+    /// Whether entries of the local feed are queued, or sent and not acknowledged.
+    pub(super) fn has_own_in_flight<B: Base>(&self, cx: &Context<'_, B>) -> bool {
+        let unacked = self.unacked.iter().filter(|sent| !sent.is_requested).map(|sent| sent.local);
+        let mut all = unacked.chain(self.walkers.values().map(Walker::local));
+        self.is_pushing(cx) && local_feed(cx).is_some_and(|own| all.any(|local| local == own))
+    }
+
+    /// Starts to answer a request, in place of any earlier one.
+    pub(super) fn start_turn<B: Base>(&mut self, cx: &Context<'_, B>, last: Position) {
+        self.end_turn(local_feed(cx));
+        self.turn = Some(last.min(cx.synced.position()));
+    }
+
+    /// Stops sending all but the local feed. Returns whether a request was being answered.
+    fn end_turn(&mut self, own: Option<u32>) -> bool {
+        self.walkers.retain(|_, walker| Some(walker.local()) == own);
+        self.turn.take().is_some()
+    }
+
+    /// Whether a request is being answered, and nothing that it covers is left.
+    fn is_turn_over(&self) -> bool {
+        self.turn.is_some_and(|last| self.walkers.keys().next().is_none_or(|next| *next > last))
     }
 
     /// Stops sending all feeds.
@@ -185,6 +217,13 @@ impl Session {
         self.advertised = Some(start);
     }
 
+    /// Stops answering the peer's request. It is told of the local feed again when that grows.
+    pub(super) fn on_stop<B: Base>(&mut self, cx: &mut Context<'_, B>) {
+        if self.sending.turn.is_some() && self.sending.end_turn(None) {
+            cx.outbox.tell(self.peer, Notice::Done);
+        }
+    }
+
     /// Handles the clock report of a peer that rejected an early entry.
     pub(crate) const fn on_early(&mut self, now: Time, theirs: Wall) {
         self.clock = Some((now, theirs));
@@ -213,7 +252,11 @@ impl Session {
             sending.own = None;
             sending.advance(store, Walker::new(own, tip, 0), Some(own))?;
         }
-        while let Some((position, walker)) = sending.walkers.first_key_value() {
+        loop {
+            if sending.is_turn_over() && sending.end_turn(own) {
+                cx.outbox.tell(self.peer, Notice::Done);
+            }
+            let Some((position, walker)) = sending.walkers.first_key_value() else { break };
             let (mut position, mut walker) = (*position, *walker);
             if store.is_discarded(&store.catalog().feed(walker.local()), walker.behind().number)
                 && let Some(first) = first_owner_walker(&sending.walkers, store, cx.log.genesis())

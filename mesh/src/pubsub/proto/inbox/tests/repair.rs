@@ -163,20 +163,37 @@ fn tips_say_what_was_held_an_interval_ago() {
     assert_eq!(fixture.sent_tips(), [], "it may still be on its way to them");
     fixture.gossip(ALICE, &envelope(AUTHOR, 2));
     fixture.pass_ms(1000);
-    let [(_, tips)] = fixture.sent_tips().try_into().unwrap();
-    assert!(tips.contains(&tip(AUTHOR, INCARNATION, 2)) && tips.contains(&tip(ME, INCARNATION, 2)));
+    for (_, tips) in <[_; 2]>::try_from(fixture.sent_tips()).unwrap() {
+        assert!(tips.contains(&tip(AUTHOR, INCARNATION, 2)));
+        assert!(tips.contains(&tip(ME, INCARNATION, 2)));
+    }
     fixture.pass_ms(1000);
-    let [(_, tips)] = fixture.sent_tips().try_into().unwrap();
+    let [(_, news), (_, tips)] = fixture.sent_tips().try_into().unwrap();
+    assert_eq!(news, [tip(AUTHOR, INCARNATION, 3)]);
     assert!(tips.contains(&tip(AUTHOR, INCARNATION, 3)) && tips.contains(&tip(ME, INCARNATION, 2)));
 }
 
 #[test]
-fn every_neighbour_is_notifiedoner_or_later_and_idle_streams_no_more() {
+fn on_a_ring_only_the_next_node_is_sent_a_tip_and_then_the_one_that_replaces_it() {
+    let mut fixture = Fixture::with_neighbours(Config::default());
+    fixture.inbox.set_ring(&topic(), true);
+    fixture.gossip(ALICE, &envelope(AUTHOR, 1));
+    fixture.pass_ms(10_000);
+    let [(next, tips)] = fixture.sent_tips().try_into().unwrap();
+    assert_eq!(tips, [tip(AUTHOR, INCARNATION, 2)]);
+    fixture.handle(Input::Left { peer: next });
+    fixture.pass_ms(10_000);
+    let [(other, again)] = fixture.sent_tips().try_into().unwrap();
+    assert!(other != next && again == tips);
+}
+
+#[test]
+fn every_neighbour_is_sent_tips_until_the_stream_is_idle() {
     let mut fixture = Fixture::with_neighbours(Config::default());
     fixture.gossip(ALICE, &envelope(AUTHOR, 1));
     fixture.pass_ms(30_000);
     let sent_tips = fixture.sent_tips();
-    assert_eq!(sent_tips.len(), 28, "one a second, but for the first");
+    assert_eq!(sent_tips.len(), 1 + 28, "to both, and then one a second");
     for neighbour in [ALICE, BOB] {
         assert!(sent_tips.iter().any(|(to, _)| *to == peer(neighbour)));
     }
