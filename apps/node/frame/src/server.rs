@@ -34,7 +34,6 @@ use axum::{
     middleware,
     response::Response,
 };
-use utoipa_axum::router::OpenApiRouter;
 
 use self::{
     auth::Auth,
@@ -64,7 +63,9 @@ pub struct Server {
     auth: Auth,
     allowed: Allowed,
     compresses: bool,
-    router: OpenApiRouter,
+    router: Router,
+    /// The OpenAPI document of each feature, as JSON. As a tree, it takes twenty times the memory.
+    descriptions: Vec<String>,
     routes: Vec<Route>,
     /// The same routes without checks of roles, and the limits that only their callers share.
     unguarded: Router,
@@ -90,7 +91,8 @@ impl Server {
             allowed: Allowed { hosts: settings.hosts.clone(), ..Allowed::default() },
             // On loopback, compressing a response takes longer than sending it.
             compresses: !settings.listen.ip().is_loopback(),
-            router: OpenApiRouter::default(),
+            router: Router::new(),
+            descriptions: Vec::new(),
             routes: Vec::new(),
             unguarded: Router::new(),
             unguarded_shared: shared(MAX_UNGUARDED_STREAMS),
@@ -106,7 +108,8 @@ impl Server {
         let unguarded = routes.unguarded().with_state(state);
         self.unguarded = std::mem::take(&mut self.unguarded).merge(unguarded);
         let state = RouterState::new(Arc::clone(&self.shared), feature);
-        let router = routes.into_router(&self.auth).with_state(state);
+        let (router, openapi) = routes.into_router(&self.auth).with_state(state).split_for_parts();
+        self.descriptions.push(openapi.to_json().expect("it is made of plain strings and maps"));
         self.router = std::mem::take(&mut self.router).merge(router);
     }
 
@@ -136,11 +139,10 @@ impl Server {
 
     /// Returns the router with all routes and middleware.
     pub fn into_router(self) -> Router {
-        let (router, mut openapi) = self.router.split_for_parts();
-        auth::describe_scheme(&mut openapi);
         // The layer that is added last sees requests first.
-        let router = router
-            .layer(Extension(openapi::Document::new(openapi, self.routes)))
+        let router = self
+            .router
+            .layer(Extension(openapi::Document::new(self.descriptions, self.routes)))
             .layer(middleware::from_fn(conditions::evaluate))
             .layer(middleware::from_fn(media::normalize))
             .layer(middleware::from_fn(memory::reserve_response))

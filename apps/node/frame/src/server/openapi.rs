@@ -11,11 +11,11 @@ use std::{
 use axum::Extension;
 use serde_json::{Map, Value, json};
 use utoipa::openapi::{
-    OpenApi,
+    OpenApiBuilder,
     path::{Operation, PathItem},
 };
 
-use super::{Route, When};
+use super::{Route, When, auth};
 
 type Object = Map<String, Value>;
 
@@ -30,8 +30,8 @@ const ABOUT: &str = "The HTTP API of a running node.\n\nErrors are problem docum
 pub struct Document(Arc<LazyLock<String, Box<dyn FnOnce() -> String + Send>>>);
 
 impl Document {
-    pub(super) fn new(openapi: OpenApi, routes: Vec<Route>) -> Self {
-        Self(Arc::new(LazyLock::new(Box::new(move || finish(openapi, &routes)))))
+    pub(super) fn new(descriptions: Vec<String>, routes: Vec<Route>) -> Self {
+        Self(Arc::new(LazyLock::new(Box::new(move || finish(&descriptions, &routes)))))
     }
 }
 
@@ -54,12 +54,39 @@ pub(super) fn operations(
     operations.filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
 }
 
-/// Completes and serializes the document generated from the handlers.
-fn finish(mut openapi: OpenApi, routes: &[Route]) -> String {
+/// Returns one document with the paths and the schemas of all features.
+fn combine(descriptions: &[String]) -> Value {
+    let mut openapi = OpenApiBuilder::new().build();
+    auth::describe_scheme(&mut openapi);
     openapi.info.title = "Aether node".to_owned();
     openapi.info.version = env!("CARGO_PKG_VERSION").to_owned();
     openapi.info.description = Some(ABOUT.to_owned());
     let mut document = serde_json::to_value(openapi).expect("it is made of plain strings and maps");
+    for description in descriptions {
+        let mut part: Value = serde_json::from_str(description).expect("it was written as JSON");
+        for (path, operations) in members(&mut part["paths"]) {
+            for (method, operation) in members(operations) {
+                document["paths"][path][method] = operation.take();
+            }
+        }
+        for (name, schema) in members(&mut part["components"]["schemas"]) {
+            let known = &mut document["components"]["schemas"][name];
+            if known.is_null() {
+                *known = schema.take();
+            }
+        }
+    }
+    document
+}
+
+/// Returns the members of an object, or none if it is absent.
+fn members(value: &mut Value) -> impl Iterator<Item = (&String, &mut Value)> {
+    value.as_object_mut().into_iter().flatten()
+}
+
+/// Completes and serializes the document generated from the handlers.
+fn finish(descriptions: &[String], routes: &[Route]) -> String {
+    let mut document = combine(descriptions);
     let tags: BTreeMap<_, _> =
         routes.iter().map(|route| (route.tag.name, route.tag.description)).collect();
     let tag = |(name, description)| json!({ "name": name, "description": description });

@@ -20,6 +20,8 @@ use crate::{process::cpu_time_of, report::median, works::api::Events};
 
 const TOPIC: &str = "/v1/topics/news/messages";
 const MB: f64 = 1e6;
+/// A mesh is at rest once a period has this share of the traffic of the one before.
+const SETTLED: f64 = 0.9;
 /// The number of lone messages or writes.
 const LONE: usize = 10;
 
@@ -43,7 +45,9 @@ impl Trial {
         let mut run = Run { nodes, pause, draw, idle: 0.0, sample: Sample::new() };
         let count = usize::from(self.nodes);
         run.form("forming", count).await?;
-        run.rest().await?;
+        let cpu = run.rest().await?;
+        run.note("idle-bytes", run.idle / count as f64);
+        run.note("idle-cpu", cpu);
         run.note_resources().await?;
         let (before, start) = (sent_bytes()?, now());
         run.nodes.grow(count + 1).await?;
@@ -96,19 +100,20 @@ impl Run {
         Ok(())
     }
 
-    /// Lets the mesh settle, and measures it at rest. The first rest is the one that is reported.
-    async fn rest(&mut self) -> Result<()> {
-        sleep(self.pause).await;
-        let (bytes, cpu, start) = (sent_bytes()?, self.cpu_time()?, now());
-        sleep(self.pause).await;
-        let seconds = start.elapsed().as_secs_f64();
-        self.idle = (sent_bytes()? - bytes) / seconds;
-        if !self.sample.contains_key("idle-bytes") {
-            let count = self.count() as f64;
-            self.note("idle-bytes", self.idle / count);
-            self.note("idle-cpu", (self.cpu_time()? - cpu).as_secs_f64() * 1e3 / seconds / count);
+    /// Watches the mesh until its traffic has stopped falling, and returns the processor time of a
+    /// node in that last period, in milliseconds a second.
+    async fn rest(&mut self) -> Result<f64> {
+        self.idle = f64::INFINITY;
+        loop {
+            let (bytes, cpu, start) = (sent_bytes()?, self.cpu_time()?, now());
+            sleep(self.pause).await;
+            let seconds = start.elapsed().as_secs_f64();
+            let before = std::mem::replace(&mut self.idle, (sent_bytes()? - bytes) / seconds);
+            if self.idle >= SETTLED * before {
+                let used = (self.cpu_time()? - cpu).as_secs_f64() * 1e3;
+                return Ok(used / seconds / self.count() as f64);
+            }
         }
-        Ok(())
     }
 
     fn cpu_time(&self) -> Result<Duration> {
@@ -140,7 +145,8 @@ impl Run {
         Ok(())
     }
 
-    /// Notes the bytes and the time of things that the nodes send in turn, with pauses between.
+    /// Notes the bytes and the time of things that are sent with pauses between. `send` is given
+    /// each node in turn.
     async fn send_lone(
         &mut self,
         what: &str,
@@ -192,14 +198,17 @@ impl Run {
             api(number).await?.post("/v1/spaces/join", &ticket).await?;
         }
         let mut readers = self.subscribe("/v1/spaces/s/events/m", "put").await?;
-        let write = async |_: &mut Nodes, writer, value: String| {
+        // One node writes. Its first entry costs more, since that starts a feed.
+        put(1, &self.payload()).await?;
+        arrival(&mut readers).await?;
+        let write = async |_: &mut Nodes, _, value: String| {
             let start = now();
-            put(writer, &value).await?;
+            put(1, &value).await?;
             arrival(&mut readers).await.map(|()| start.elapsed())
         };
         self.send_lone("write", write).await?;
 
-        // Four writes a second, from all nodes in turn.
+        // Four writes a second, from all nodes in turn. These entries also cite each other.
         let (before, start) = (sent_bytes()?, now());
         let writes = 4 * self.pause.as_secs() as usize;
         for turn in 0..writes {
