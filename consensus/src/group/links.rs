@@ -86,6 +86,8 @@ const MAX_INBOUND: usize = 2 * MAX_FRAME;
 const MAX_UNPREPARED: usize = 64;
 /// The maximum number of nodes probed for membership per round.
 const MAX_PROBES: usize = 16;
+/// The same in a larger mesh, once all its nodes have been probed. Each costs a connection.
+const LATE_PROBES: usize = 2;
 /// The time that a node has to answer a search for members.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The initial and maximum reconnection delay.
@@ -333,10 +335,14 @@ impl Dialer {
     /// Probes the mesh's live nodes, a few at a time, whenever there is no link.
     async fn discover(mut self) -> Option<PeerId> {
         let mut probed = 0;
+        // The value of `probed` when there last was a link.
+        let mut alone_since = 0;
         while self.targets.wait_for(|targets| targets.is_alone).await.is_ok() {
             let members = self.node.members().await.ok()?;
-            let next = members.iter().cycle().skip(probed).take(members.len().min(MAX_PROBES));
-            probed = (probed + MAX_PROBES) % members.len().max(1);
+            let is_late = members.len() > MAX_PROBES && probed - alone_since >= members.len();
+            let count = members.len().min(if is_late { LATE_PROBES } else { MAX_PROBES });
+            let next = members.iter().cycle().skip(probed % members.len().max(1)).take(count);
+            probed += count;
             for other in next {
                 if !self.targets.borrow().is_alone {
                     break;
@@ -346,6 +352,9 @@ impl Dialer {
                 }
             }
             tokio::time::sleep(MAX_BACKOFF).await;
+            if !self.targets.borrow().is_alone {
+                alone_since = probed;
+            }
         }
         None
     }

@@ -32,6 +32,10 @@ const FIRST_MESH_INTERVAL: Duration = Duration::from_millis(250);
 const LONGEST_MESH_INTERVAL: Duration = Duration::from_secs(8);
 /// The number of mesh nodes sampled for each round of inquiries.
 const MESH_SAMPLE: usize = 32;
+/// The same at the longest interval, if the mesh has more than [`SMALL_MESH`] other nodes. A member
+/// may be down for days, and each node that is asked costs a connection.
+const LATE_SAMPLE: usize = 3;
+const SMALL_MESH: usize = 16;
 /// The most groups that are compared in a round without a special reason. Further ones take turns,
 /// so that a map of many shards doesn't fill a slow link with reports.
 const MAX_ROUTINE: usize = 16;
@@ -119,7 +123,9 @@ impl Host {
     pub(super) fn on_listed(&mut self, nodes: BTreeSet<PublicKey>) {
         let mut nodes = Vec::from_iter(nodes);
         nodes.sort_by_cached_key(|_| random_number());
-        self.ask(nodes.into_iter().take(MESH_SAMPLE).collect());
+        let is_late = self.inquiries.mesh_interval == LONGEST_MESH_INTERVAL;
+        nodes.truncate(if is_late && nodes.len() > SMALL_MESH { LATE_SAMPLE } else { MESH_SAMPLE });
+        self.ask(nodes.into_iter().collect());
     }
 
     /// Asks nodes about the groups in which they vote, and about all groups that are in doubt.

@@ -83,6 +83,8 @@ pub(super) struct Comparisons {
     new: BTreeSet<PublicKey>,
     next_digest: Time,
     asked: Option<(PublicKey, Time)>,
+    /// The peer from which this node is fetching its first roster, which others know already.
+    pub(super) first_source: Option<PublicKey>,
     pub(super) changed: Time,
     /// The number of cards and lists that were news.
     pub(super) learned: u64,
@@ -121,6 +123,9 @@ impl Roster {
             self.on_tags(from, PublicKey::from_bytes(peer.into()), &tags);
         }
         self.mark_alive(from, has_card);
+        self.comparisons
+            .first_source
+            .take_if(|peer| *peer == from && exchange.is_partial.is_none());
         if exchange.is_partial.is_some()
             && self.comparisons.learned > learned
             && self.comparisons.asked.is_some_and(|(asked, _)| asked == from)
@@ -190,7 +195,9 @@ impl Roster {
 
     fn ask(&mut self, peer: PublicKey) {
         self.comparisons.differing.remove(&peer);
-        self.comparisons.asked = Some((peer, self.now));
+        if self.comparisons.asked.replace((peer, self.now)).is_none() {
+            self.comparisons.first_source = Some(peer);
+        }
         let count = (self.members.len() + 1).div_ceil(CARDS_PER_BUCKET).min(MAX_BUCKETS);
         let buckets = Some(bytes_of(&self.buckets(count)).into());
         self.send_exchange(peer, Exchange { buckets, ..Exchange::default() });

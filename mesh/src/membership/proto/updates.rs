@@ -56,7 +56,9 @@ impl Updates {
 
 impl Roster {
     pub(super) fn queue_news(&mut self, update: Update, from: PublicKey) {
-        self.updates.push(update, from, self.config.max_members);
+        if self.comparisons.first_source != Some(from) || !matches!(update, Update::Card(_)) {
+            self.updates.push(update, from, self.config.max_members);
+        }
     }
 
     /// Sends the news that waits, if a batch is due.

@@ -69,7 +69,7 @@ async fn publish(
     }
     match published.neighbours {
         0 => output::note(&format!(
-            "{} published; no other node subscribes to {name} yet, so they are held until one does",
+            "{} published; no subscriber of {name} is connected yet, so they are held until one is",
             published.published
         )),
         readers => {

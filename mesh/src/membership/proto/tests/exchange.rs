@@ -21,6 +21,8 @@ struct Pair {
     /// The updates and the reports that each has received.
     updates: [Vec<Update>; 2],
     reports: [Vec<Report>; 2],
+    /// The number of updates that each has sent to third nodes.
+    told_to_others: [usize; 2],
 }
 
 impl Pair {
@@ -29,7 +31,13 @@ impl Pair {
             let peer = rosters[1 - side].me();
             rosters[side].handle(Time::ZERO, Input::Connected { peer });
         }
-        Self { rosters, now: Time::ZERO, updates: Default::default(), reports: Default::default() }
+        Self {
+            rosters,
+            now: Time::ZERO,
+            updates: Default::default(),
+            reports: Default::default(),
+            told_to_others: [0; 2],
+        }
     }
 
     fn pass(&mut self, seconds: u64) {
@@ -52,10 +60,14 @@ impl Pair {
             }
         }
         while let Some(report) = self.rosters[side].poll_report() {
-            let Report::Send { exchange, .. } = report else {
+            let Report::Send { to, exchange } = report else {
                 self.reports[side].push(report);
                 continue;
             };
+            if to != other {
+                self.told_to_others[side] += exchange.updates.len();
+                continue;
+            }
             let bytes = wire::to_cbor(&exchange);
             assert!(bytes.len() < crate::link::proto::MAX_FRAME);
             self.updates[1 - side].extend(exchange.updates);
@@ -108,6 +120,15 @@ fn tags_arrive_however_many_and_a_refutation_does_not_repeat_them() {
     pair.pass(20);
     assert_eq!(pair.reports, [vec![Report::Refuted], vec![]]);
     assert!(pair.rosters[1].members[&peer(1)].has_tags);
+}
+
+#[test]
+fn a_newcomer_does_not_pass_on_its_first_roster() {
+    let mut pair = Pair::connect([roster(1, 3..=50), roster(2, [3])]);
+    pair.rosters[1].handle(pair.now, Input::Connected { peer: peer(3) });
+    pair.pass(2);
+    assert_eq!(pair.rosters[1].members.len(), 49);
+    assert!(pair.told_to_others[1] < 5, "{}", pair.told_to_others[1]);
 }
 
 #[test]
