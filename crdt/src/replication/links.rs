@@ -1,9 +1,10 @@
-//! Link management: a stream to each of the partners that the mesh names. In a small mesh, those are
-//! all members. In a large one, they are the replicas that it has chosen for this node's spaces.
+//! Link management: a stream to each of the partners that the mesh names. In a small mesh, those
+//! are all members. In a large one, they are the replicas that it has chosen for this node's
+//! spaces.
 //!
 //! The member with the smaller key opens the stream. The member with the larger key does so only
-//! after a timeout. This covers a link that only the larger one needs. It also covers two nodes that
-//! share the larger key: peers see only one of them, and each should be able to connect
+//! after a timeout. This covers a link that only the larger one needs. It also covers two nodes
+//! that share the larger key: peers see only one of them, and each should be able to connect
 //! occasionally. The node that has opened a link closes it when the peer is no partner any more.
 
 use std::{

@@ -9,9 +9,9 @@
 //!    another's profile or addresses.
 //! 2. **Probes.** A member is pinged every `probe_interval`. If no ack arrives within
 //!    `probe_timeout`, `indirect` other members are asked to ping it. In a small mesh, all members
-//!    take turns in a shuffled order. In a [large one](Roster::with_max_connected), a node pings the
-//!    connected member that has been silent for the longest time, and those that it has [failed to
-//!    dial](Roster::on_unreachable).
+//!    take turns in a shuffled order. In a [large one](Roster::with_max_connected), a node pings
+//!    the connected member that has been silent for the longest time, and those that it has [failed
+//!    to dial](Roster::on_unreachable).
 //! 3. **Suspicion.** A member that answered none of our probes is suspected, and the suspicion is
 //!    news. The suspect refutes it with a card of a higher revision. No node acts on the report
 //!    alone: one that is connected to the suspect probes it at once, and any other does if no
@@ -37,8 +37,8 @@
 //!    `max_members` a new member can still communicate but isn't listed.
 //! 9. **Comparisons** recover lost news. Nodes [with exchanges](Roster::with_exchanges) send a
 //!    digest of their roster on connecting, and to one peer every eight seconds. A lasting
-//!    difference makes the receiver ask for the cards that differ. Other members are sent some cards
-//!    on connecting, and a random one with every fourth ping.
+//!    difference makes the receiver ask for the cards that differ. Other members are sent some
+//!    cards on connecting, and a random one with every fourth ping.
 //!
 //! Cost: a node sends about one ping and one ack per `probe_interval`, regardless of the number of
 //! members, plus one ping while it has suspects. Each node receives each update about three times.

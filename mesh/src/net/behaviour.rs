@@ -89,7 +89,7 @@ fn own_identify_protocol(config: &Config) -> String {
     }
 }
 
-/// Peers push their changes. Behind a NAT, asking again shows whether the outer address has changed.
+/// Peers push their changes. Behind a NAT, asking again reveals a new outer address.
 const fn identify_interval(is_internet: bool) -> Duration {
     Duration::from_secs(if is_internet { 300 } else { 3600 })
 }

@@ -5,22 +5,23 @@
 //! 1. **A small mesh is fully connected.** That is one of up to 16 other members, or `target` if
 //!    that is more.
 //! 2. **Neighbours.** In a large mesh, a node wants the nearest members on both sides of `target /
-//!    4` [rings](aether_core::ring). It also wants two members that it picks by a secret, since keys
-//!    can be chosen to surround a victim.
+//!    4` [rings](aether_core::ring). It also wants two members that it picks by a secret, since
+//!    keys can be chosen to surround a victim.
 //! 3. **Interests.** A topic or a space is a *subject*. Nodes advertise theirs as tags, and each
 //!    wants the nearest participants on two rings. Up to 17 participants all want each other.
 //! 4. **Earlier releases** advertise nothing and connect to everyone. They are all wanted.
 //! 5. **Unreachable members** are passed over, and dialed again with a backoff. The roster is told
 //!    of the first failure. A connection isn't given up before the one that replaces it is there.
 //! 6. **Either end may dial.** In a large mesh, the greater peer waits a moment for the lesser.
-//! 7. **Only the end that has dialed closes** a connection, once it has been neither wanted nor held
-//!    by a feature for 15 seconds. If the other end wants it, that dials. So the ends needn't agree.
+//! 7. **Only the end that has dialed closes** a connection, once it has been neither wanted nor
+//!    held by a feature for 15 seconds. If the other end wants it, that dials. So the ends needn't
+//!    agree.
 //! 8. **The limit.** A node wants at most `max_peers`. If the subjects need more, they take turns.
 //!    Above the limit, it also closes the unused connections that others have dialed.
 //! 9. **Strangers** are peers whose address is known, and that the roster lacks. They are dialed
 //!    while a small mesh has fewer than `target` connections, and while no member is connected.
-//! 10. **Healing.** Each part of a split mesh has enough peers. So every node dials one seed and one
-//!     former member at each interval, among those that its roster lacks.
+//! 10. **Healing.** Each part of a split mesh has enough peers. So every node dials one seed and
+//!     one former member at each interval, among those that its roster lacks.
 //!
 //! Peers are named by `P` and addresses by `A`, so that the simulator runs this without libp2p.
 

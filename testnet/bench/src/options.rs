@@ -9,6 +9,8 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{ValueEnum, builder::PossibleValue};
+use serde::de::DeserializeOwned;
+use tokio::runtime::Runtime;
 
 use self::Workload::Named;
 #[cfg(feature = "evm")]
@@ -289,7 +291,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     }
     let runtime = match works {
         // Its validator runs in this process, and needs all cores.
-        ["evm-growth"] => tokio::runtime::Runtime::new()?,
+        ["evm-growth"] => Runtime::new()?,
         _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
     };
     let mut report = Report::default();
@@ -392,14 +394,23 @@ async fn measure(
 /// Runs one trial in this process and returns its sample as JSON.
 fn sample(workload: Workload, trial: &str) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    if matches!(workload, Workload::Distance) {
-        let trial: distance::Trial = serde_json::from_str(trial).context(UNKNOWN)?;
-        return runtime.block_on(trial.sample());
+    match workload {
+        Workload::Distance => runtime.block_on(parse::<distance::Trial>(trial)?.sample()),
+        Workload::Mesh => runtime.block_on(parse::<mesh::Trial>(trial)?.sample()),
+        _ => sample_of_libraries(&runtime, workload, trial),
     }
-    if matches!(workload, Workload::Mesh) {
-        let trial: mesh::Trial = serde_json::from_str(trial).context(UNKNOWN)?;
-        return runtime.block_on(trial.sample());
-    }
+}
+
+fn parse<T: DeserializeOwned>(trial: &str) -> anyhow::Result<T> {
+    serde_json::from_str(trial).context(UNKNOWN)
+}
+
+/// The same for a workload that links the libraries.
+fn sample_of_libraries(
+    runtime: &Runtime,
+    workload: Workload,
+    trial: &str,
+) -> anyhow::Result<String> {
     #[cfg(not(feature = "evm"))]
     let Named(name) = workload else { anyhow::bail!("this workload has no trials") };
     #[cfg(feature = "evm")]

@@ -123,9 +123,10 @@ impl Roster {
             self.on_tags(from, PublicKey::from_bytes(peer.into()), &tags);
         }
         self.mark_alive(from, has_card);
-        self.comparisons
-            .first_source
-            .take_if(|peer| *peer == from && exchange.is_partial.is_none());
+        let is_comparing = exchange.digest.is_some() || exchange.buckets.is_some();
+        if !is_comparing && exchange.is_partial.is_none() {
+            self.comparisons.first_source.take_if(|source| *source == from);
+        }
         if exchange.is_partial.is_some()
             && self.comparisons.learned > learned
             && self.comparisons.asked.is_some_and(|(asked, _)| asked == from)

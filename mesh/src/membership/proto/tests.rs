@@ -189,7 +189,7 @@ impl Fixture {
         })
     }
 
-    /// Waits for the next batch of news. Returns all updates of the hellos sent since the last call.
+    /// Waits for the next batch of news. Returns the updates of hellos since the last call.
     fn news(&mut self) -> Vec<Update> {
         self.pass_ms(50);
         let hellos = self.take(|output| match output {

@@ -6,7 +6,7 @@ use libp2p::{
     PeerId, StreamProtocol, TransportError,
     core::ConnectedPoint,
     identify, ping, relay, rendezvous,
-    swarm::{ConnectionId, DialError},
+    swarm::{ConnectionId, DialError, StreamUpgradeError},
 };
 
 use super::*;
@@ -90,8 +90,18 @@ impl Network {
             }
             BehaviourEvent::Identify(event) => {
                 self.libp2p_metrics.record(&event);
-                if let identify::Event::Received { peer_id, info, connection_id } = event {
-                    self.on_identified(peer_id, connection_id, info);
+                match event {
+                    identify::Event::Received { peer_id, info, connection_id } => {
+                        self.on_identified(peer_id, connection_id, info);
+                    }
+                    // The peer lacks the protocol.
+                    identify::Event::Error {
+                        error: StreamUpgradeError::NegotiationFailed, ..
+                    } => {}
+                    identify::Event::Error { peer_id, connection_id, .. } => {
+                        self.on_identify_failed(peer_id, connection_id);
+                    }
+                    _ => {}
                 }
             }
             BehaviourEvent::Kad(event) => {
@@ -280,6 +290,15 @@ impl Network {
     }
 
     #[tracing::instrument(level = "debug", skip_all, fields(%peer))]
+    fn on_identify_failed(&mut self, peer: PeerId, connection: ConnectionId) {
+        // No frame is sent to a peer until it is identified, and the next attempt is far off. It
+        // would suspect this node again and again, so a new connection is better.
+        if self.peers.get(&peer).is_some_and(|state| !state.linked && !state.is_stock) {
+            tracing::debug!(%peer, "closing a connection whose peer hasn't identified itself");
+            self.swarm.close_connection(connection);
+        }
+    }
+
     fn on_identified(&mut self, peer: PeerId, connection: ConnectionId, info: identify::Info) {
         let theirs = &info.protocol_version;
         if theirs.starts_with("/aether/") && *theirs != identify_protocol(&self.mesh) {

@@ -95,7 +95,10 @@ async fn obstacles(space: &Space, nodes: usize) -> Result<String, Problem> {
     let peers = space.sync_state().await.map_err(open_problem)?.peers;
     let readers = peers.iter().filter(|peer| peer.may_read).count();
     if readers < nodes {
-        all.push(format!("it is connected to {readers} of the space's members, so start another"));
+        all.push(format!(
+            "it is connected to {readers} of the space's members, so start another, \
+             or see `aether doctor` if enough are running"
+        ));
     }
     let people = space.people().await.map_err(open_problem)?;
     for keeper in people.iter().filter(|one| one.is_keeper) {

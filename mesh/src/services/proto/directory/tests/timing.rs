@@ -196,3 +196,35 @@ fn some_of_those_that_a_search_found_are_asked() {
     f.handle(found(&[12]));
     assert_eq!(f.sent(), [], "it was found already");
 }
+
+// Rule 10.
+
+fn among(members: u8) -> Fixture {
+    let mut f = Fixture::new(Config::default());
+    (2..2 + members).for_each(|n| f.handle(Event::Member { peer: peer(n), life: 1 }));
+    f.directory.set_lasting(f.now, true);
+    f
+}
+
+#[test]
+fn in_a_large_mesh_refreshes_become_rare() {
+    for (members, expected) in [(20, 300..500), (21, 10..25)] {
+        let mut f = among(members);
+        f.handle(Event::Serve(instance("store", 1)));
+        f.pass_ms(3_600_000);
+        let count = f.announced().len();
+        assert!(expected.contains(&count), "{count} an hour among {members}");
+    }
+}
+
+#[test]
+fn in_a_large_mesh_an_announcement_lasts_from_one_refresh_to_the_next() {
+    for (members, lasts) in [(16, false), (17, true)] {
+        let mut f = among(members);
+        f.announces(2, 1, &[instance("store", 1)]);
+        f.advance(2 * SLOW_REFRESH);
+        assert_eq!(f.is_live(2), lasts);
+        f.advance(SLOW_REFRESH);
+        assert!(!f.is_live(2));
+    }
+}
