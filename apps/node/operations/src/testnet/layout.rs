@@ -23,9 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{access_log, cli::Shape, examples::EXAMPLES};
 
-pub(super) const MAX_NODES: u8 = 100;
-/// A testnet that starts with more nodes than this has only [`DEFAULT_NODES`] founders.
-const MAX_FOUNDERS: u8 = 30;
+pub(super) const MAX_NODES: u8 = 30;
 const DEFAULT_NODES: u8 = 5;
 const DEFAULT_PORT: u16 = 7100;
 
@@ -87,7 +85,7 @@ struct Identity {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
     version: u32,
-    /// The number of the cluster's members, which are the first nodes.
+    /// The number of nodes at the first start. They are the cluster's members.
     pub(super) founders: u8,
     pub(super) nodes: u8,
     pub(super) port: u16,
@@ -321,8 +319,7 @@ impl Folder {
             Some(stored) => stored,
             None => {
                 let identity = Some(self.new_identity()?);
-                let founders = if nodes <= MAX_FOUNDERS { nodes } else { DEFAULT_NODES };
-                Manifest { version: VERSION, founders, nodes, port: DEFAULT_PORT, identity }
+                Manifest { version: VERSION, founders: nodes, nodes, port: DEFAULT_PORT, identity }
             }
         };
         ensure!(
