@@ -59,7 +59,7 @@ pub(super) struct Demand<P, F> {
     pub(super) is_member: F,
 }
 
-/// The seeds and known addresses. See the [module](self).
+/// The seeds and known addresses.
 #[derive(Debug)]
 pub struct Contacts<P, A> {
     max_wait: Duration,
