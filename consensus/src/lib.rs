@@ -132,6 +132,8 @@ mod repaired;
 #[cfg(feature = "net")]
 mod restored;
 #[cfg(feature = "net")]
+mod search;
+#[cfg(feature = "net")]
 mod storage;
 
 pub use aether_light::{Genesis, GroupId, Validator, Validators};

@@ -156,6 +156,7 @@ part_tour() {
     full 5 lab --nodes 5
     full 25 lab --nodes 25
     full 50 lab --nodes 50
+    full churn optimized apps/node/tests/churn.sh
 }
 
 part_manual() { check pages apps/node/tests/manual/run.sh; }

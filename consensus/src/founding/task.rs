@@ -1,6 +1,10 @@
 //! The exchange of founding transcripts between nodes.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
@@ -17,6 +21,7 @@ use super::{
     table::{Records, Table},
 };
 use crate::storage::chain::Chain;
+use crate::{env::now, search::Search};
 
 /// The name of the service that exchanges transcripts.
 const SERVICE: &str = "aether-groups";
@@ -24,8 +29,6 @@ const ENDPOINT: &str = "tell";
 
 /// The timeout of one exchange.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The maximum number of nodes probed for membership at a time.
-const MAX_PROBES: usize = 16;
 /// The interval between exchanges while nothing changes here, since peers may have updates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -119,7 +122,8 @@ impl Table {
     /// Syncs, in rounds, the foundings that are in progress or have changed since the last round.
     async fn sync_foundings(&self) {
         let mut before = Records::new();
-        for round in 0.. {
+        let mut searches = BTreeMap::new();
+        loop {
             let records = self.records.borrow().clone();
             let foundings = records.values().filter_map(|record| record.founding.as_ref());
             let due = foundings.filter(|founding| {
@@ -127,8 +131,12 @@ impl Table {
                     || before.get(founding.id()).and_then(|it| it.founding.as_ref())
                         != Some(founding)
             });
-            let syncs: Vec<_> = due.map(|founding| self.sync_founding(founding, round)).collect();
-            join_all(syncs).await;
+            let sync = |founding| {
+                let search = searches.remove(Founding::id(founding)).unwrap_or_default();
+                async move { Some((*founding.id(), self.sync_founding(founding, search).await?)) }
+            };
+            let syncs: Vec<_> = due.map(sync).collect();
+            searches = join_all(syncs).await.into_iter().flatten().collect();
             before = records;
             let _ = tokio::time::timeout(POLL_INTERVAL, self.changed.notified()).await;
         }
@@ -136,25 +144,30 @@ impl Table {
 
     /// Syncs the transcript of one founding. Participants contact the founder, and the founder
     /// contacts all participants. If the founder is unreachable they contact each other, and
-    /// failing that any node that offers the service.
-    async fn sync_founding(&self, founding: &Founding, round: usize) {
+    /// failing that any node that offers the service. Returns the search for one, if it goes on.
+    async fn sync_founding(
+        &self,
+        founding: &Founding,
+        mut search: Search<PublicKey>,
+    ) -> Option<Search<PublicKey>> {
         let me = self.me();
         let others: Vec<_> = founding.joined().filter(|key| *key != me).collect();
         if !founding.is_founder() {
             let founder = founding.draft().founder;
             match self.exchange(founding, &founder).await {
-                Ok(()) => return,
+                Ok(()) => return None,
                 Err(why) => {
                     let why = format!("request to the founder failed: {why}");
                     self.set_error(founding.id(), Some(why));
                 }
             }
         }
-        let has_reply = self.exchange_all(founding, &others).await;
-        if !has_reply && !founding.is_founder() {
-            let targets = self.probe_targets(round).await;
-            self.exchange_all(founding, &targets).await;
+        if self.exchange_all(founding, &others).await || founding.is_founder() {
+            return None;
         }
+        let round = search.next_round(now(), self.servers().await);
+        self.exchange_all(founding, &round).await;
+        Some(search)
     }
 
     /// Exchanges transcripts with `others`. Returns whether any exchange succeeded.
@@ -172,14 +185,12 @@ impl Table {
         has_reply
     }
 
-    /// Returns some of the nodes that offer the service, rotating with each round.
-    async fn probe_targets(&self, round: usize) -> Vec<PublicKey> {
+    /// Returns the other nodes that offer the service.
+    async fn servers(&self) -> Vec<PublicKey> {
         let services = self.node.services().await.unwrap_or_default();
         let serving = services.iter().filter(|it| it.service == SERVICE);
         let others = serving.filter_map(|it| identity::public_key(&it.peer));
-        let others: Vec<_> = others.filter(|key| *key != self.me()).collect();
-        let first = round.wrapping_mul(MAX_PROBES) % others.len().max(1);
-        others.iter().cycle().skip(first).take(others.len().min(MAX_PROBES)).copied().collect()
+        others.filter(|key| *key != self.me()).collect()
     }
 
     async fn exchange(&self, founding: &Founding, key: &PublicKey) -> Result<(), String> {

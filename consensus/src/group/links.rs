@@ -52,6 +52,7 @@ use super::redial::reconnected;
 use crate::{
     env::now,
     recovery::survey::{MAX_AT_ONCE, known_peers},
+    search::Search,
     simplex::proto::message::MAX_MESSAGE,
     storage::short_id,
 };
@@ -84,10 +85,8 @@ const MAX_UNSENT: (usize, usize) = (4096, 16 << 20);
 const MAX_INBOUND: usize = 2 * MAX_FRAME;
 /// The maximum command frames awaiting preparation. Reading from the peer pauses at the limit.
 const MAX_UNPREPARED: usize = 64;
-/// The maximum number of nodes probed for membership per round.
-const MAX_PROBES: usize = 16;
-/// The same in a larger mesh, once all its nodes have been probed. Each costs a connection.
-const LATE_PROBES: usize = 2;
+/// The most members outside the validator set that a search links to.
+const MAX_FOUND: usize = 16;
 /// The time that a node has to answer a search for members.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The initial and maximum reconnection delay.
@@ -310,7 +309,7 @@ impl Dialer {
         let open = |peer| timeout(SEARCH_TIMEOUT, self.node.open_stream(peer, &self.name));
         let opened = stream::iter(others).map(open).buffer_unordered(MAX_AT_ONCE);
         let opened = opened.filter_map(|stream| ready(stream.ok().and_then(Result::ok)));
-        let streams: Vec<Stream> = opened.take(MAX_PROBES).collect().await;
+        let streams: Vec<Stream> = opened.take(MAX_FOUND).collect().await;
         let found = streams.iter().map(Stream::peer).collect();
         self.inbound.events.send(Event::Searched(found)).await.ok()?;
         join_all(streams.into_iter().map(|stream| run_link(stream, 0, self.inbound.clone()))).await;
@@ -334,26 +333,21 @@ impl Dialer {
 
     /// Probes the mesh's live nodes, a few at a time, whenever there is no link.
     async fn discover(mut self) -> Option<PeerId> {
-        let mut probed = 0;
-        // The value of `probed` when there last was a link.
-        let mut alone_since = 0;
+        let mut search = Search::default();
         while self.targets.wait_for(|targets| targets.is_alone).await.is_ok() {
             let members = self.node.members().await.ok()?;
-            let is_late = members.len() > MAX_PROBES && probed - alone_since >= members.len();
-            let count = members.len().min(if is_late { LATE_PROBES } else { MAX_PROBES });
-            let next = members.iter().cycle().skip(probed % members.len().max(1)).take(count);
-            probed += count;
-            for other in next {
+            let members = members.into_iter().map(|member| member.peer).collect();
+            for other in search.next_round(now(), members) {
                 if !self.targets.borrow().is_alone {
                     break;
                 }
-                if let Ok(stream) = self.node.open_stream(other.peer, &self.name).await {
+                if let Ok(stream) = self.node.open_stream(other, &self.name).await {
                     run_link(stream, 0, self.inbound.clone()).await;
                 }
             }
             tokio::time::sleep(MAX_BACKOFF).await;
             if !self.targets.borrow().is_alone {
-                alone_since = probed;
+                search = Search::default();
             }
         }
         None

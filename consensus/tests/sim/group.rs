@@ -15,7 +15,8 @@ use aether_sim::{At, Boot, Effects, Mixed, NodeId, Subject};
 use crate::{
     checks::Model,
     liar::{Byzantine, Kind},
-    member::{In, Member, Out, Packet, Stored, key, validators},
+    member::{In, Member, Out, Stored, key, validators},
+    packet::Packet,
     standing::{Order, Surroundings, read_notes},
 };
 

@@ -10,7 +10,10 @@ use aether_core::{Hash, Protocol, PublicKey, Signature, Time};
 use aether_light::{Certificate, Choice, Evidence, SignedVote, Vote};
 use aether_sim::{Boot, Draw};
 
-use crate::member::{In, Member, Mock, Out, Packet, node_of};
+use crate::{
+    member::{In, Member, Mock, Out, node_of},
+    packet::Packet,
+};
 
 /// The strategy of a Byzantine validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,6 +9,7 @@ mod checks;
 mod group;
 mod liar;
 mod member;
+mod packet;
 mod raft;
 mod standing;
 mod states;

@@ -14,7 +14,10 @@ use aether_core::{Hash, PublicKey, Time};
 use aether_light::Header;
 use aether_sim::Boot;
 
-use crate::member::{Member, Out, Packet, key};
+use crate::{
+    member::{Member, Out, key},
+    packet::Packet,
+};
 
 /// The disk locations of the notes.
 const FOLDER: &[u8] = b"folder";

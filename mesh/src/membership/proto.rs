@@ -39,12 +39,17 @@
 //!    digest of their roster on connecting, and to one peer every eight seconds. A lasting
 //!    difference makes the receiver ask for the cards that differ. Other members are sent some
 //!    cards on connecting, and a random one with every fourth ping.
+//! 10. **Isolation.** A node of a large mesh that loses most of its neighbours at once may be cut
+//!     off itself. If a peer that has kept its own turns out to be a member that the node has given
+//!     up, or to list one, the node withdraws its suspicions and tombstones. Otherwise each laptop
+//!     that comes back would make all members refute, to all members.
 //!
 //! Cost: a node sends about one ping and one ack per `probe_interval`, regardless of the number of
 //! members, plus one ping while it has suspects. Each node receives each update about three times.
 
 mod card;
 mod exchange;
+mod isolation;
 mod merging;
 mod message;
 mod probing;
@@ -73,6 +78,7 @@ pub use self::{
 };
 use self::{
     exchange::Comparisons,
+    isolation::Isolation,
     probing::{IndirectProbe, Probe},
     suspicion::Tombstone,
     updates::Updates,
@@ -108,6 +114,7 @@ pub struct Roster {
     next_probe: Time,
     /// Lifeguard's local health multiplier, 0 to 8.
     local_health: u32,
+    isolation: Isolation,
     /// Time of the last message from any peer.
     last_received: Time,
     now: Time,
@@ -151,6 +158,7 @@ impl Roster {
             next_number,
             next_probe: Time::ZERO,
             local_health: 0,
+            isolation: Isolation::default(),
             last_received: Time::ZERO,
             now: Time::ZERO,
             outputs: VecDeque::new(),
@@ -202,9 +210,11 @@ impl Roster {
     #[doc(hidden)]
     pub fn on_unreachable(&mut self, now: Time, peer: PublicKey) {
         self.now = self.now.max(now);
-        if self.members.get(&peer).is_some_and(|member| member.reported.is_none()) {
+        let Some(member) = self.members.get(&peer) else { return };
+        if member.reported.is_none() {
             self.probe_soon(peer);
         }
+        self.on_neighbour_lost(peer);
     }
 
     /// Replaces the tags that this node advertises. Only the lowest [`MAX_TAGS`] count.
@@ -275,6 +285,7 @@ impl Roster {
     fn on_message(&mut self, from: PublicKey, mut message: Message) {
         let updates = std::mem::take(message.updates());
         let has_card = Update::has_card_of(&updates, from);
+        self.note_sender(from);
         for update in updates.into_iter().take(MAX_UPDATES) {
             self.on_update(from, update);
         }

@@ -122,7 +122,8 @@ impl RosterDriver {
 
     fn on_event(&mut self, event: RosterEvent) -> Effects {
         use roster::Input;
-        let (roster, now) = (&mut self.roster, self.clock.now());
+        let now = self.clock.now();
+        let roster = &mut self.roster;
         match event {
             RosterEvent::Message { from, message } => {
                 roster.handle(now, Input::Message { from, message });

@@ -23,14 +23,14 @@ async fn is_linked(node: &Node, other: &Node) -> bool {
 
 /// Returns a node that the given one isn't connected to, once there is one.
 async fn far_from<'a>(node: &Node, others: &'a [Node]) -> &'a Node {
-    loop {
-        for other in others {
-            if !is_linked(node, other).await {
-                return other;
-            }
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    let mut far = None;
+    until("a node that isn't linked", async || {
+        let links = node.status().await.unwrap().connections;
+        far = others.iter().find(|other| links.iter().all(|link| link.peer != other.id()));
+        far.is_some()
+    })
+    .await;
+    far.expect("it was waited for")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "the attacker's task ends with the test")]
 
 mod support;
+mod unidentified;
 
 mod blobs;
 mod closed;

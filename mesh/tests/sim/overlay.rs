@@ -85,21 +85,27 @@ fn costs_stay_bounded(nodes: usize) {
         rest(&mut network, name);
     }
     assert!(network.removed.iter().all(|id| [2, 3].contains(id)), "no living node is removed");
-    let minority = (nodes / 10).min(30);
-    let before = sent(&network);
+    for (minority, seconds) in [(1, 250), ((nodes / 10).min(30), 60)] {
+        let cost = cost_of_cut(&mut network, minority, SECOND * seconds, idle);
+        println!("a cut of {minority} costs {cost} bytes among {nodes} nodes");
+        // Each node that was cut off fails and joins again, however many others it has removed.
+        let each = MAX_RELINKING_BYTES + MAX_NEWS_BYTES * nodes as u64;
+        assert!(cost <= 2 * each * minority as u64);
+        rest(&mut network, "a cut");
+    }
+}
+
+/// Cuts the last nodes off for a while. Returns the bytes that it costs, beyond `idle` each second.
+fn cost_of_cut(network: &mut Network, minority: usize, time: Duration, idle: u64) -> u64 {
+    let before = sent(network);
+    let start = network.now;
     network.machines.iter_mut().rev().take(minority).for_each(|machine| machine.side = 1);
-    network.run_for(SECOND * 60);
+    network.run_for(time);
     network.machines.iter_mut().for_each(|machine| machine.side = 0);
-    let seconds = heal(&mut network).expect("the mesh becomes one");
+    let seconds = heal(network).expect("the mesh becomes one");
+    println!("a cut of {minority} heals in {seconds} s");
     network.run_for(SECOND * 45);
-    let cost = (sent(&network) - before).saturating_sub(idle * u64::from(105 + seconds));
-    println!(
-        "a cut of {minority} heals in {seconds} s, and costs {cost} bytes among {nodes} nodes"
-    );
-    // Each node that was cut off fails and joins again, and may have removed all others.
-    let each = MAX_RELINKING_BYTES + MAX_NEWS_BYTES * nodes as u64;
-    assert!(cost <= 4 * each * minority as u64);
-    rest(&mut network, "a cut");
+    (sent(network) - before).saturating_sub(idle * network.now.since(start).as_secs())
 }
 
 #[test]
@@ -111,6 +117,20 @@ fn costs_stay_bounded_among_60() {
 #[ignore = "long: simulates 2,000 nodes"]
 fn at_scale_costs_stay_bounded() {
     costs_stay_bounded(2000);
+}
+
+/// The survivors take themselves for cut off, and must not keep telling each other of the dead.
+#[test]
+fn a_mesh_that_loses_most_nodes_removes_each_once() {
+    for survivors in [3, 10] {
+        let mut network = formed(60, 0, Network::new(60, survivors as u64));
+        network.run_for(SECOND * 30);
+        network.machines[survivors..].iter_mut().for_each(|machine| machine.is_frozen = true);
+        // Nodes that hear nobody are up to nine times as slow to remove others.
+        network.run_for(SECOND * 200);
+        network.check_one_mesh().expect("the dead are removed");
+        assert_eq!(network.removed.len(), survivors * (60 - survivors));
+    }
 }
 
 #[test]

@@ -24,4 +24,4 @@ mod upgrades;
 mod years;
 
 // These modules are shared with the simulation of groups, and look for each other here.
-use self::years::{checks, group, liar, member, standing};
+use self::years::{checks, group, liar, member, packet, standing};

@@ -15,6 +15,8 @@ pub(crate) mod group;
 pub(crate) mod liar;
 #[path = "../../../../consensus/tests/sim/member.rs"]
 pub(crate) mod member;
+#[path = "../../../../consensus/tests/sim/packet.rs"]
+pub(crate) mod packet;
 #[path = "../../../../consensus/tests/sim/standing.rs"]
 pub(crate) mod standing;
 

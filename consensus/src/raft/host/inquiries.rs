@@ -12,7 +12,7 @@ use aether_mesh::identity::peer_id;
 
 use super::{Host, tables::Done};
 use crate::{
-    env::random_number,
+    env,
     error::SubmitError,
     raft::{
         concerns::Concern,
@@ -22,6 +22,7 @@ use crate::{
         survey,
         ticket::Tombstone,
     },
+    search::Search,
 };
 
 /// The interval between inquiries to the known members of a group.
@@ -30,12 +31,6 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 /// `LONGEST_MESH_INTERVAL`.
 const FIRST_MESH_INTERVAL: Duration = Duration::from_millis(250);
 const LONGEST_MESH_INTERVAL: Duration = Duration::from_secs(8);
-/// The number of mesh nodes sampled for each round of inquiries.
-const MESH_SAMPLE: usize = 32;
-/// The same at the longest interval, if the mesh has more than [`SMALL_MESH`] other nodes. A member
-/// may be down for days, and each node that is asked costs a connection.
-const LATE_SAMPLE: usize = 3;
-const SMALL_MESH: usize = 16;
 /// The most groups that are compared in a round without a special reason. Further ones take turns,
 /// so that a map of many shards doesn't fill a slow link with reports.
 const MAX_ROUTINE: usize = 16;
@@ -46,6 +41,7 @@ pub(super) struct Schedule {
     next_members: Time,
     next_mesh: Time,
     mesh_interval: Duration,
+    search: Search<PublicKey>,
     /// The number of rounds of inquiries to members.
     round: usize,
     /// The nodes whose answer is awaited.
@@ -64,6 +60,7 @@ impl Schedule {
         self.next_members = now;
         self.next_mesh = now;
         self.mesh_interval = Duration::ZERO;
+        self.search = Search::default();
     }
 }
 
@@ -115,17 +112,16 @@ impl Host {
                 self.tasks.spawn(async move {
                     Done::Listed(survey::mesh_nodes(&node).await.unwrap_or_default())
                 });
+            } else {
+                self.inquiries.search = Search::default();
             }
         }
     }
 
-    /// Asks a random sample of the mesh's nodes.
+    /// Asks some of the mesh's nodes.
     pub(super) fn on_listed(&mut self, nodes: BTreeSet<PublicKey>) {
-        let mut nodes = Vec::from_iter(nodes);
-        nodes.sort_by_cached_key(|_| random_number());
-        let is_late = self.inquiries.mesh_interval == LONGEST_MESH_INTERVAL;
-        nodes.truncate(if is_late && nodes.len() > SMALL_MESH { LATE_SAMPLE } else { MESH_SAMPLE });
-        self.ask(nodes.into_iter().collect());
+        let round = self.inquiries.search.next_round(env::now(), Vec::from_iter(nodes));
+        self.ask(round.into_iter().collect());
     }
 
     /// Asks nodes about the groups in which they vote, and about all groups that are in doubt.

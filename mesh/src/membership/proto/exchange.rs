@@ -12,7 +12,7 @@ use minicbor::{
     bytes::{ByteArray, ByteVec},
 };
 
-use super::{Card, Roster, Update, card::tags_hash, message::news};
+use super::{Card, Member, Roster, Update, card::tags_hash, message::news};
 
 /// Maximum updates in one exchange. That many of the usual cards fit in a frame.
 pub(super) const MAX_SENT: usize = 256;
@@ -50,6 +50,9 @@ pub struct Exchange {
     /// Set if the answer to a request lacks cards that didn't fit.
     #[n(4)]
     pub(super) is_partial: Option<bool>,
+    /// Set while the sender has lost many of its neighbours.
+    #[n(5)]
+    pub(super) is_unsure: Option<bool>,
 }
 
 /// What a roster [with exchanges](Roster::with_exchanges) has to tell, besides its outputs.
@@ -96,7 +99,8 @@ impl Roster {
         self.tags.is_some() && self.members.get(peer).is_some_and(|it| it.card.has_exchanges())
     }
 
-    pub(super) fn send_exchange(&mut self, to: PublicKey, exchange: Exchange) {
+    pub(super) fn send_exchange(&mut self, to: PublicKey, mut exchange: Exchange) {
+        exchange.is_unsure = self.is_unsure().then_some(true);
         self.reports.push_back(Report::Send { to, exchange });
     }
 
@@ -116,6 +120,8 @@ impl Roster {
     }
 
     pub(super) fn take_exchange(&mut self, from: PublicKey, exchange: Exchange) {
+        self.note_sender(from);
+        self.review_isolation(from, &exchange);
         let learned = self.comparisons.learned;
         let has_card = Update::has_card_of(&exchange.updates, from);
         exchange.updates.into_iter().for_each(|update| self.on_update(from, update));
@@ -216,8 +222,11 @@ impl Roster {
             ours[bucket] != theirs[bucket]
         };
         let cards = self.fingerprints().map(|(card, _)| card.peer());
-        let wanted: Vec<PublicKey> = cards.filter(|peer| *peer != to && differs(peer)).collect();
-        let mut wanted = self.rotated(wanted);
+        // A peer that has removed a suspect already would take its card for a sign of life.
+        let is_suspected =
+            |peer: &PublicKey| self.members.get(peer).is_some_and(Member::is_suspected);
+        let wanted = cards.filter(|peer| *peer != to && differs(peer) && !is_suspected(peer));
+        let mut wanted = self.rotated(wanted.collect());
         let all = wanted.len();
         let mut bytes = 0;
         wanted.truncate(MAX_SENT);

@@ -62,6 +62,7 @@ impl Roster {
             return;
         }
         self.dead.remove(&peer);
+        self.on_neighbour_found(&peer);
         let member = self.member(card.clone(), known.as_ref());
         if known.as_ref().is_some_and(|known| !known.tags.is_empty() && member.tags.is_empty()) {
             self.reports.push_back(Report::Tags { peer, tags: Arc::default() });

@@ -104,10 +104,9 @@ impl Roster {
             Probe { target, sent: self.now, deadline, indirect_sent: false, extended: false };
         self.probes.insert(number, probe);
         // Send the suspicion directly to the suspect, so that it can refute it.
-        let suspicion = self.members.get(&target).and_then(|member| {
-            let since = member.suspect_since.or(member.reported);
-            since.map(|_| Update::suspect(target, member.card.version()))
-        });
+        let suspect = self.members.get(&target).filter(|member| member.is_suspected());
+        let suspect = suspect.filter(|_| !self.is_cut_off() || self.is_near(&target));
+        let suspicion = suspect.map(|member| Update::suspect(target, member.card.version()));
         let is_card_due = !self.exchanges_with(&target) && number.is_multiple_of(PINGS_PER_CARD);
         let card = is_card_due.then(|| self.random_card());
         let updates = [card, suspicion].into_iter().flatten().collect();
@@ -175,6 +174,9 @@ impl Roster {
         let Some(probe) = self.probes.remove(&number) else { return };
         let now = self.now;
         self.local_health = self.local_health.saturating_sub(1);
+        if from != probe.target {
+            self.on_neighbour_found(&probe.target);
+        }
         if let Some(member) = self.members.get_mut(&probe.target) {
             member.hear(now);
             if from == probe.target {

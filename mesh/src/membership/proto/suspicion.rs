@@ -23,6 +23,13 @@ pub(super) struct Tombstone {
     farewell: Option<Card>,
 }
 
+impl Tombstone {
+    /// Whether the member was removed without a farewell, at `time` or later.
+    pub(super) fn has_failed_since(&self, time: Time) -> bool {
+        self.since >= time && self.farewell.is_none()
+    }
+}
+
 impl Roster {
     pub(super) fn suspect(&mut self, peer: PublicKey) {
         let Some(member) = self.members.get_mut(&peer) else { return };
@@ -34,6 +41,9 @@ impl Roster {
             member.suspicion_timeout = Duration::ZERO;
             let suspicion = Update::suspect(peer, member.card.version());
             self.queue_news(suspicion, self.me());
+        }
+        if self.connected.contains(&peer) {
+            self.on_neighbour_lost(peer);
         }
     }
 
@@ -116,7 +126,7 @@ impl Roster {
         if version < member.card.version() {
             self.replies.push(Update::Card(member.card.clone()));
         }
-        if version != member.card.version() || member.suspect_since.or(member.reported).is_some() {
+        if version != member.card.version() || member.is_suspected() {
             return;
         }
         member.reported = Some(self.now);

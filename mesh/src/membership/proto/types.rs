@@ -118,9 +118,19 @@ pub struct Member {
 }
 
 impl Member {
+    /// Whether the member has failed our probe, or another node's.
+    pub(super) const fn is_suspected(&self) -> bool {
+        self.suspect_since.is_some() || self.reported.is_some()
+    }
+
     /// Records a sign of life.
     pub(super) const fn hear(&mut self, now: Time) {
         self.last_seen = now;
+        self.acquit();
+    }
+
+    /// Withdraws any suspicion.
+    pub(super) const fn acquit(&mut self) {
         self.suspect_since = None;
         self.reported = None;
     }

@@ -110,7 +110,7 @@ impl Roster {
             for (key, member) in &near {
                 listeners.insert(**key);
                 let is_reliable = self.exchanges_with(key) || self.tags.is_none();
-                if is_reliable && member.suspect_since.is_none() && member.reported.is_none() {
+                if is_reliable && !member.is_suspected() {
                     break;
                 }
             }

@@ -269,7 +269,8 @@ impl Network {
         loop {
             self.drain(host);
             let node = self.node(host);
-            let (roster, planner) = (node.roster.poll_timeout(), node.planner.due());
+            let roster = node.roster.poll_timeout();
+            let planner = node.planner.due();
             if roster.is_some_and(|due| due <= now) {
                 node.roster.handle(now, Input::Timeout);
             } else if planner.is_some_and(|due| due <= now) {

@@ -128,10 +128,10 @@ pub struct Up {
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Shape {
-    /// Number of nodes [default: 5, or as before]
+    /// Number of nodes; of more than 30, only five are servers [default: 5, or as before]
     #[arg(short, long, value_parser = typed::within(1..=MAX_NODES))]
     pub(super) nodes: Option<u8>,
-    /// Use ports from here up to 730 higher; 0 finds free ones [default: 7100, or as before]
+    /// Use ports from here up to 800 higher; 0 finds free ones [default: 7100, or as before]
     #[arg(long, value_parser = typed::within::<u16>(0..=64_000))]
     pub(super) port: Option<u16>,
 }

@@ -15,7 +15,6 @@ use aether_node_frame::terminal::{
 };
 use aether_node_mesh::blobs::commands::follow;
 use anyhow::{Context as _, bail, ensure};
-use futures::future::join_all;
 use serde_json::json;
 use tokio::{
     process::Command,
@@ -214,9 +213,8 @@ async fn until_ready(folder: &Folder) -> anyhow::Result<Vec<NodeState>> {
                 bail!("node {} has exited: {}", failed.node, log.lines().last().unwrap_or(""));
             }
             let manifest = folder.manifest()?;
-            let reasons = join_all(states.iter().map(|state| obstacles(&manifest, state))).await;
-            match states.iter().zip(reasons).find(|(_, reasons)| !reasons.is_empty()) {
-                Some((state, why)) => waiting_for = format!("node {}: {}", state.node, why[0]),
+            match first_obstacle(&manifest, &states).await {
+                Some(obstacle) => waiting_for = obstacle,
                 None => {
                     examples::install(&manifest).await.context("failed to serve the examples")?;
                     return Ok(states);
@@ -229,6 +227,16 @@ async fn until_ready(folder: &Folder) -> anyhow::Result<Vec<NodeState>> {
     let late =
         format!("not ready after {READY_TIMEOUT:?}; {waiting_for}; see `aether testnet logs`");
     ready.unwrap_or_else(|_| Err(TimedOut(late).into()))
+}
+
+/// Names the first node that isn't ready, and why. Asking all at once would slow their start.
+async fn first_obstacle(manifest: &Manifest, states: &[NodeState]) -> Option<String> {
+    for state in states {
+        if let Some(why) = obstacles(manifest, state).await.first() {
+            return Some(format!("node {}: {why}", state.node));
+        }
+    }
+    None
 }
 
 /// Gives the site a page, unless it has a source.

@@ -1,4 +1,4 @@
-//! The example apps that every node of a testnet serves.
+//! The example apps that a testnet's servers serve.
 
 use aether_node_api::{apps::AppSource, client::Client, spaces::MapBatch};
 use aether_node_web::apps::folder::upload;
@@ -49,7 +49,7 @@ pub(super) const EXAMPLES: &[Example] = &[
     },
 ];
 
-/// Installs the examples on the nodes that lack them.
+/// Installs the examples on the servers that lack them.
 pub(super) async fn install(manifest: &Manifest) -> anyhow::Result<()> {
     let on_node = async |node| {
         let client = super::summary::client(manifest, node)?;
@@ -69,7 +69,8 @@ pub(super) async fn install(manifest: &Manifest) -> anyhow::Result<()> {
         }
         Ok(())
     };
-    try_join_all((1..=manifest.nodes).map(on_node)).await.map(drop)
+    let servers = (1..=manifest.nodes).filter(|node| manifest.is_server(*node));
+    try_join_all(servers.map(on_node)).await.map(drop)
 }
 
 async fn add_samples(client: &Client, space: &str, samples: &[(&str, &str)]) -> anyhow::Result<()> {

@@ -23,7 +23,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{access_log, cli::Shape, examples::EXAMPLES};
 
-pub(super) const MAX_NODES: u8 = 30;
+pub(super) const MAX_NODES: u8 = 100;
+/// The most nodes that run everything. Edges and NATS servers all link to each other, and
+/// validators to all that follow them, so one machine can't carry many more.
+const MAX_SERVERS: u8 = 30;
 const DEFAULT_NODES: u8 = 5;
 const DEFAULT_PORT: u16 = 7100;
 
@@ -85,8 +88,11 @@ struct Identity {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
     version: u32,
-    /// The number of nodes at the first start. They are the cluster's members.
+    /// The number of the cluster's members, which are the first nodes.
     pub(super) founders: u8,
+    /// Whether the testnet began with more than [`MAX_SERVERS`] nodes.
+    #[serde(default)]
+    is_large: bool,
     pub(super) nodes: u8,
     pub(super) port: u16,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -112,6 +118,17 @@ impl Manifest {
         (Ipv4Addr::LOCALHOST, self.port + 100 * listener as u16 + u16::from(node)).into()
     }
 
+    /// Whether a node runs everything. Any other has only its API, the mesh and the spaces.
+    pub(super) const fn is_server(&self, node: u8) -> bool {
+        node <= if self.is_large { self.founders } else { MAX_SERVERS }
+    }
+
+    /// Returns the address of a listener, if the node has it.
+    pub(super) fn listening(&self, node: u8, listener: Listener) -> Option<SocketAddr> {
+        let has_it = self.is_server(node) || matches!(listener, Listener::Api | Listener::Mesh);
+        has_it.then(|| self.address(node, listener))
+    }
+
     pub(super) fn check_node(&self, node: u8) -> anyhow::Result<()> {
         let last = self.nodes;
         ensure!((1..=last).contains(&node), "there is no node {node}: the nodes are 1 to {last}");
@@ -119,8 +136,7 @@ impl Manifest {
     }
 
     pub(super) fn check_ports(&self, node: u8) -> anyhow::Result<()> {
-        for listener in Listener::ALL {
-            let address = self.address(node, listener);
+        for address in Listener::ALL.into_iter().filter_map(|kind| self.listening(node, kind)) {
             TcpListener::bind(address).with_context(|| {
                 format!(
                     "node {node} can't listen on {address}; stop the program that does, or move \
@@ -152,33 +168,45 @@ impl Manifest {
         let seeds: Vec<_> =
             others.map(|to| format!("{}/p2p/{}", mesh(to), self.peer(to))).collect();
         let members: Vec<_> = (1..=self.founders).map(name).collect();
-        let accounts = ACCOUNTS.map(|name| format!("{}={COINS}", dev::address(name))).to_vec();
         let spaces: Vec<_> = EXAMPLES.iter().map(|app| app.name).chain(["notes"]).collect();
-        let table = toml::toml! {
+        let mut table = toml::toml! {
             preset = "local"
             mesh = (self.mesh())
             network = { listen = (vec![mesh(node)]), seeds = seeds, mdns = false }
             api = { listen = (at(Listener::Api)) }
-            kv = { etcd = (vec![at(Listener::Etcd)]) }
-            nats = { listen = (at(Listener::Nats)) }
-            cdn = { listen = (at(Listener::Site)) }
-            queue = { faktory = (at(Listener::Faktory)), beanstalkd = (at(Listener::Beanstalkd)) }
-            jobs = jobs
 
             [cluster]
             secret = (self.secret())
             node = (name(node))
             members = members
-            stores = ["default"]
-            broker = true
-            ledgers = ["dev"]
-            accounts = accounts
             spaces = spaces
         };
-        #[cfg(feature = "evm")]
-        let table = with_chain(table, at(Listener::Evm));
+        if self.is_server(node) {
+            add_services(&mut table, at, jobs);
+            #[cfg(feature = "evm")]
+            add_chain(&mut table, at(Listener::Evm));
+        }
         table.to_string()
     }
+}
+
+/// Adds the store, the broker, the ledger, the site and jobs to a node's settings.
+fn add_services(table: &mut toml::Table, at: impl Fn(Listener) -> String, jobs: toml::Table) {
+    table.extend(toml::toml! {
+        kv = { etcd = (vec![at(Listener::Etcd)]) }
+        nats = { listen = (at(Listener::Nats)) }
+        cdn = { listen = (at(Listener::Site)) }
+        queue = { faktory = (at(Listener::Faktory)), beanstalkd = (at(Listener::Beanstalkd)) }
+        jobs = jobs
+    });
+    let accounts = ACCOUNTS.map(|name| format!("{}={COINS}", dev::address(name))).to_vec();
+    let cluster = table["cluster"].as_table_mut().expect("it is a section");
+    cluster.extend(toml::toml! {
+        stores = ["default"]
+        broker = true
+        ledgers = ["dev"]
+        accounts = accounts
+    });
 }
 
 /// Returns the section `jobs`. Every user of the machine can reach a testnet's APIs, so only the
@@ -198,14 +226,13 @@ fn job_settings(logs: &Path) -> toml::Table {
 
 /// Adds the chain and its listener to a node's settings.
 #[cfg(feature = "evm")]
-fn with_chain(mut table: toml::Table, listen: String) -> toml::Table {
+fn add_chain(table: &mut toml::Table, listen: String) {
     table.extend(toml::toml! { evm = { listen = listen } });
     let cluster = table["cluster"].as_table_mut().expect("it is a section");
     cluster.extend(toml::toml! {
         chains = (vec![format!("evm={}", aether_evm::dev::CHAIN_ID)])
         chain_accounts = (aether_node_chains::evm::commands::dev::accounts())
     });
-    table
 }
 
 pub(super) fn name(node: u8) -> String {
@@ -319,7 +346,16 @@ impl Folder {
             Some(stored) => stored,
             None => {
                 let identity = Some(self.new_identity()?);
-                Manifest { version: VERSION, founders: nodes, nodes, port: DEFAULT_PORT, identity }
+                let is_large = nodes > MAX_SERVERS;
+                let founders = if is_large { DEFAULT_NODES } else { nodes };
+                Manifest {
+                    version: VERSION,
+                    founders,
+                    is_large,
+                    nodes,
+                    port: DEFAULT_PORT,
+                    identity,
+                }
             }
         };
         ensure!(

@@ -43,23 +43,31 @@ pub(super) fn variables(
     manifest: &Manifest,
     node: u8,
 ) -> Vec<(&'static str, String)> {
-    let url = |scheme, listener| format!("{scheme}://{}", manifest.address(node, listener));
-    vec![
+    let listeners = [
+        ("ETCDCTL_ENDPOINTS", "http", Listener::Etcd),
+        ("NATS_URL", "nats", Listener::Nats),
+        ("FAKTORY_URL", "tcp", Listener::Faktory),
+        #[cfg(feature = "evm")]
+        ("ETH_RPC_URL", "http", Listener::Evm),
+        ("API_URL", "http", Listener::Api),
+        ("SITE_URL", "http", Listener::Site),
+    ];
+    let urls = listeners.into_iter().map(|(name, scheme, listener)| {
+        // For a listener that the node lacks, programs use the first node's.
+        let address = manifest.listening(node, listener).unwrap_or(manifest.address(1, listener));
+        (name, format!("{scheme}://{address}"))
+    });
+    let folders = [
         ("AETHER_TESTNET", folder.path().display().to_string()),
         ("AETHER_DATA", folder.data(node).display().to_string()),
         ("AETHER_PASSWORD", dev::PASSWORD.to_owned()),
-        ("ETCDCTL_ENDPOINTS", url("http", Listener::Etcd)),
-        ("NATS_URL", url("nats", Listener::Nats)),
-        ("FAKTORY_URL", url("tcp", Listener::Faktory)),
-        #[cfg(feature = "evm")]
-        ("ETH_RPC_URL", url("http", Listener::Evm)),
-        ("API_URL", url("http", Listener::Api)),
-        ("SITE_URL", url("http", Listener::Site)),
-    ]
+    ];
+    folders.into_iter().chain(urls).collect()
 }
 
 fn node_json(folder: &Folder, manifest: &Manifest, state: &NodeState, reasons: &[String]) -> Value {
-    let at = |listener| manifest.address(state.node, listener);
+    let at = |listener| manifest.listening(state.node, listener);
+    let url = |scheme, listener| at(listener).map(|address| format!("{scheme}://{address}"));
     json!({
         "node": state.node,
         "peer": manifest.peer(state.node).to_string(),
@@ -72,13 +80,13 @@ fn node_json(folder: &Folder, manifest: &Manifest, state: &NodeState, reasons: &
         "delay_ms": state.delay.as_millis(),
         "disk_full": state.disk_full,
         "data": folder.data(state.node),
-        "api": format!("http://{}", at(Listener::Api)),
-        "etcd": format!("http://{}", at(Listener::Etcd)),
-        "nats": format!("nats://{}", at(Listener::Nats)),
-        "site": format!("http://{}", at(Listener::Site)),
-        "faktory": format!("tcp://{}", at(Listener::Faktory)),
+        "api": url("http", Listener::Api),
+        "etcd": url("http", Listener::Etcd),
+        "nats": url("nats", Listener::Nats),
+        "site": url("http", Listener::Site),
+        "faktory": url("tcp", Listener::Faktory),
         "beanstalkd": at(Listener::Beanstalkd),
-        "evm": HAS_CHAIN.then(|| format!("http://{}", at(Listener::Evm))),
+        "evm": url("http", Listener::Evm).filter(|_| HAS_CHAIN),
     })
 }
 
@@ -117,7 +125,10 @@ pub(super) async fn print_nodes(
     let mut table = output::table(&header);
     for (state, reasons) in nodes {
         use Listener::{Api, Beanstalkd, Etcd, Faktory, Nats, Site};
-        let port = |listener| manifest.address(state.node, listener).port().to_string();
+        let port = |listener| match manifest.listening(state.node, listener) {
+            Some(address) => address.port().to_string(),
+            None => "-".to_owned(),
+        };
         let ports = [Api, Etcd, Nats, Site, Faktory, Beanstalkd].map(port);
         let evm = if HAS_CHAIN { port(Listener::Evm) } else { "-".to_owned() };
         let row = [state.node.to_string()].into_iter().chain(ports);
@@ -149,10 +160,16 @@ pub(super) fn print_advice(folder: &Folder, is_detached: bool) -> anyhow::Result
         true => "\nTheir EVM chain has the id 31337, and anvil's ten test accounts.",
         false => "",
     };
+    let others = match (1..=manifest.nodes).find(|node| !manifest.is_server(*node)) {
+        Some(first) => {
+            format!("\nFrom node {first} on, the nodes have only their API and the spaces.")
+        }
+        None => String::new(),
+    };
     Ok(output::line(&format!(
         "\n\
          All ports are on 127.0.0.1. The nodes share a store, a broker, a site, the space notes\n\
-         and the ledger dev, where {accounts} started with {COINS} coins each.{chain}\n\
+         and the ledger dev, where {accounts} started with {COINS} coins each.{chain}{others}\n\
          \n\
          dashboard  http://{api}/\n\
          explorer   http://{api}/explorer\n\

@@ -51,7 +51,8 @@ impl Pair {
     }
 
     fn deliver(&mut self, side: usize) {
-        let (from, other) = (self.rosters[side].me(), self.rosters[1 - side].me());
+        let from = self.rosters[side].me();
+        let other = self.rosters[1 - side].me();
         while let Some(output) = self.rosters[side].poll_output() {
             if let Output::Send { to, message } = output
                 && to == other

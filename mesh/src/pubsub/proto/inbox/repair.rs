@@ -135,11 +135,16 @@ impl Inbox {
         topic.tips_at = now + self.config.tips_interval;
         let successor = topic.is_ring.then(|| successor(&self.me, &topic.neighbours)).flatten();
         let is_new = std::mem::replace(&mut topic.successor, successor) != successor;
-        let (mut tips, mut news) = (Vec::new(), Vec::new());
+        let mut tips = Vec::new();
+        let mut news = Vec::new();
         for (author, stream) in &mut topic.streams {
+            let is_due = match successor {
+                Some(_) => is_new || stream.tips_left > 0,
+                None => stream.still_rounds == 0 || stream.still_rounds.is_power_of_two(),
+            };
             if now >= stream.active + idle {
                 stream.tips_left = 0;
-            } else if stream.aged > 1 && (successor.is_none() || is_new || stream.tips_left > 0) {
+            } else if stream.aged > 1 && is_due {
                 // Only the final position counts.
                 stream.tips_left -= u8::from(stream.aged == stream.next).min(stream.tips_left);
                 tips.push(stream.tip(*author, stream.aged));
@@ -148,6 +153,8 @@ impl Inbox {
                     news.push(stream.tip(*author, stream.aged));
                 }
             }
+            let is_still = stream.aged == stream.next;
+            stream.still_rounds = if is_still { stream.still_rounds.saturating_add(1) } else { 0 };
             stream.aged = stream.next;
         }
         let Some(first) = successor.or_else(|| pick(&topic.neighbours, &mut self.rng)) else {
@@ -200,6 +207,7 @@ fn pick(peers: &BTreeSet<PublicKey>, rng: &mut ChaCha12Rng) -> Option<PublicKey>
 
 /// Returns the neighbour that follows this node on the first ring.
 fn successor(me: &PublicKey, neighbours: &BTreeSet<PublicKey>) -> Option<PublicKey> {
-    let (place, side) = (Place::of(me), ring::sides(0..1).next()?);
+    let place = Place::of(me);
+    let side = ring::sides(0..1).next()?;
     neighbours.iter().copied().min_by_key(|peer| place.distance(&Place::of(peer), side))
 }

@@ -23,6 +23,8 @@ pub(super) struct Stream {
     /// The value of `next` when positions were last sent to a neighbour. Gossip has had time to
     /// deliver the earlier envelopes, so a peer that lacks them has lost them.
     pub(super) aged: u64,
+    /// For how many rounds of tips `aged` has stayed the same.
+    pub(super) still_rounds: u8,
     /// How many more times the position is sent along the ring.
     pub(super) tips_left: u8,
     /// The last position that all neighbours were sent.
@@ -74,6 +76,7 @@ impl Stream {
             floor: envelope.number,
             next: if young { 1 } else { envelope.number },
             aged: 1,
+            still_rounds: 0,
             tips_left: 0,
             told_to_all: 0,
             active: now,
