@@ -30,6 +30,7 @@ until_ok() {
     done
 }
 has_members() { [[ $(on 1 peers -o json | jq length) == "$1" ]]; }
+has_few_links() { (($(on "$1" status -o json | jq .connections) <= 24 + servers)); }
 has_note() { [[ $(on "$1" map get notes churn last) == "$2" ]]; }
 
 # Writes through one server, and reads through the next.
@@ -71,6 +72,7 @@ done
 until_ok "node 1 doesn't list all again" has_members $((nodes - 1))
 for node in $(seq "$nodes"); do
     until_ok "node $node lacks the last note" has_note "$node" "$uses"
+    ((node <= servers)) || until_ok "node $node has too many connections" has_few_links "$node"
 done
 on 1 ledger balance dev bob | tr -d , | grep -qw $((1000000 + uses)) || fail "bob's balance"
 echo "ok: $uses payments, puts, gets and pages"

@@ -10,7 +10,7 @@ use aether_consensus::proto::{
     absences::Absences,
     ballots::{Ballot, Election, Motion},
     block::{Block, Payload},
-    comparison::{Comparison, Halt, Report},
+    comparison::{Comparison, Halt},
     elections::Elections,
     member,
     message::{Chunk, Message},
@@ -19,9 +19,7 @@ use aether_consensus::proto::{
     uncommitted::{MIN_BACKLOG, Uncommitted},
 };
 use aether_core::{Domain, Hash, Protocol, PublicKey, SecretKey, Signature, Time};
-use aether_light::{
-    Applied, Certificate, Evidence, GroupId, Header, Validator, Validators, Verify, Vote,
-};
+use aether_light::{Applied, Certificate, Evidence, GroupId, Validator, Validators, Verify, Vote};
 use aether_sim::Boot;
 
 use crate::{

@@ -401,8 +401,9 @@ impl Protocol for Roster {
             Input::Disconnected { peer } => {
                 self.connected.remove(&peer);
                 self.end_comparison(&peer);
-                if !self.is_crowded() {
-                    self.probe_soon(peer);
+                match self.is_crowded() {
+                    true => self.forget_probe(&peer),
+                    false => self.probe_soon(peer),
                 }
             }
             Input::Profile(profile) => {

@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use futures::{AsyncRead, AsyncWrite, StreamExt as _};
 use libp2p::{
-    StreamProtocol, SwarmBuilder, identify, noise,
+    Multiaddr, StreamProtocol, SwarmBuilder, identify, noise,
     request_response::{self, ProtocolSupport},
     swarm::SwarmEvent,
     tcp, yamux,
@@ -52,7 +52,7 @@ impl request_response::Codec for Mute {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_fails_to_identify_itself_is_disconnected() {
-    let listen = ["/ip4/127.0.0.1/tcp/0".parse().unwrap()];
+    let listen = ["/ip4/127.0.0.1/tcp/0".parse::<Multiaddr>().unwrap()];
     let node = builder("mute").listen(listen).spawn().await.unwrap();
     let protocols = [(identify::PROTOCOL_NAME, ProtocolSupport::Inbound)];
     let mut swarm = SwarmBuilder::with_new_identity()

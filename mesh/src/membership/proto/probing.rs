@@ -67,6 +67,14 @@ impl Roster {
         }
     }
 
+    /// Gives up a ping that may have been lost with its connection. If the member has failed, the
+    /// next dial shows that.
+    pub(super) fn forget_probe(&mut self, peer: &PublicKey) {
+        if self.members.get(peer).is_some_and(|member| !member.is_suspected()) {
+            self.probes.retain(|_, probe| probe.target != *peer || probe.indirect_sent);
+        }
+    }
+
     fn next_in_round(&mut self) -> Option<PublicKey> {
         loop {
             if self.round.is_empty() {

@@ -176,6 +176,11 @@ impl Entry {
         *self.stage.lock().await == Stage::Open
     }
 
+    /// Whether the node still has to join the resource, or to join it again.
+    pub(super) async fn is_lacking(&self) -> bool {
+        !self.is_open().await || self.is_lost.load(Ordering::Relaxed)
+    }
+
     pub(super) async fn answer(&self) -> Answer {
         if self.second().await.is_some() {
             return Answer::Unknown;

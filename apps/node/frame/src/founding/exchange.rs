@@ -28,6 +28,8 @@ const OTHER_SECRET: u32 = 1;
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The most nodes outside the members that are asked in a round.
 const MAX_GUESTS: usize = 64;
+/// Up to this many guests all ask each other.
+const FEW_GUESTS: usize = 16;
 
 #[derive(Serialize, Deserialize)]
 struct Reply {
@@ -97,8 +99,20 @@ impl Founding {
         let guests = instances.into_iter().map(|instance| instance.peer);
         let guests = guests.filter(|id| *id != me && !ids.contains(id)).take(MAX_GUESTS);
         let guests: Vec<_> = guests.map(|id| self.ask(id, None)).collect();
-        let (members, guests) = tokio::join!(join_all(members), join_all(guests));
+        let (members, guests) = if ids.contains(&me) || guests.len() < FEW_GUESTS {
+            tokio::join!(join_all(members), join_all(guests))
+        } else {
+            // Asking keeps a connection open. A member that answers has asked the guests itself.
+            let members = join_all(members).await;
+            let is_alone = members.iter().all(|member| member.statement().is_none());
+            let is_needed = is_alone && self.lacks_copy().await;
+            (members, if is_needed { join_all(guests).await } else { Vec::new() })
+        };
         Survey { settings: self.terms(), members, guests }
+    }
+
+    async fn lacks_copy(&self) -> bool {
+        join_all(self.entries().iter().map(|entry| entry.is_lacking())).await.contains(&true)
     }
 
     /// `member` is the peer's entry in the list of members, if it has one.

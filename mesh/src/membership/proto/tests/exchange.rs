@@ -133,6 +133,18 @@ fn a_newcomer_does_not_pass_on_its_first_roster() {
 }
 
 #[test]
+fn a_ping_that_is_lost_with_its_connection_causes_no_suspicion() {
+    let mut fixture = Fixture::new(Config::default());
+    fixture.roster = roster(1, [2, 3]);
+    fixture.handle(Input::Connected { peer: peer(2) });
+    fixture.handle(Input::Timeout);
+    assert_eq!(fixture.pings.len(), 1);
+    fixture.handle(Input::Disconnected { peer: peer(2) });
+    fixture.pass_ms(5000);
+    assert!(!fixture.suspects(2));
+}
+
+#[test]
 fn tags_that_the_card_does_not_name_are_ignored() {
     let mut owner = roster(2, []);
     owner.advertise(Time::ZERO, &[7].into());

@@ -49,7 +49,7 @@ pub(crate) struct Survey {
 }
 
 impl Peer {
-    const fn statement(&self) -> Option<&Statement> {
+    pub(crate) const fn statement(&self) -> Option<&Statement> {
         match &self.heard {
             Heard::Statement(statement) => Some(statement),
             Heard::Silence | Heard::OtherSecret => None,
