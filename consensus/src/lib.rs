@@ -76,6 +76,7 @@
 //! | module | job |
 //! |---|---|
 //! | `env` | the clock and entropy |
+//! | `search` | whom to ask when a group looks for its members in the mesh |
 //! | `permits` | waiting for room in the channel of a driver's requests |
 //! | `clocks` | the voters' median clock, and jumps of time |
 //! | `simplex` | agreement on the order of blocks |

@@ -92,39 +92,39 @@ impl Links {
         let mut next = Instant::now();
         loop {
             tokio::select! {
-                            stream = incoming.next() => {
-                                let Some(stream) = stream else { return };
-                                let peer = stream.peer();
-                                if self.admits(&peer, Instant::now()) {
-                                    let number = self.register(peer, false);
-            let events = self.events.clone();
-                                    self.tasks.spawn(async move {
-                                        link::run(stream, number, events).await;
-                                        (peer, number)
-                                    });
-                                }
-                            }
-                            event = members.next() => match event {
-                                None => return,
-                                Some(event) => self.on_member(&event),
-                            },
-                            Ok(()) = self.partners.changed() => next = Instant::now(),
-                            Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
-                                if let Ok((peer, number)) = ended {
-                                    self.on_ended(peer, number, Instant::now());
-                                    next = next.min(Instant::now() + RETRY_DELAY);
-                                }
-                            }
-                            fault = faults.recv() => match fault {
-                                None => return,
-                                Some(peer) => drop(self.banned.insert(peer, Instant::now() + BAN_DURATION)),
-                            },
-                            () = tokio::time::sleep_until(next) => match self.poll(Instant::now()).await {
-                                None => return,
-                                Some(at) => next = at,
-                            },
-                            () = self.events.closed() => return,
-                        }
+                stream = incoming.next() => {
+                    let Some(stream) = stream else { return };
+                    let peer = stream.peer();
+                    if self.admits(&peer, Instant::now()) {
+                        let number = self.register(peer, false);
+                        let events = self.events.clone();
+                        self.tasks.spawn(async move {
+                            link::run(stream, number, events).await;
+                            (peer, number)
+                        });
+                    }
+                }
+                event = members.next() => match event {
+                    None => return,
+                    Some(event) => self.on_member(&event),
+                },
+                Ok(()) = self.partners.changed() => next = Instant::now(),
+                Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
+                    if let Ok((peer, number)) = ended {
+                        self.on_ended(peer, number, Instant::now());
+                        next = next.min(Instant::now() + RETRY_DELAY);
+                    }
+                }
+                fault = faults.recv() => match fault {
+                    None => return,
+                    Some(peer) => drop(self.banned.insert(peer, Instant::now() + BAN_DURATION)),
+                },
+                () = tokio::time::sleep_until(next) => match self.poll(Instant::now()).await {
+                    None => return,
+                    Some(at) => next = at,
+                },
+                () = self.events.closed() => return,
+            }
         }
     }
 

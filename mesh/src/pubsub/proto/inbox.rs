@@ -21,10 +21,11 @@
 //! 4. **Tips.** A *tip* is a node's position in a stream, as of one `tips_interval` ago. A node
 //!    that is sent a tip requests the envelopes that it is missing. Every interval, all neighbours
 //!    are sent the tips that have changed, and a random one those of all recently active streams,
-//!    at doubling intervals. If the subscribers are known to form a ring, only the next node on it
-//!    is sent tips, once for each envelope. A new neighbour is sent the tips immediately. A lost
-//!    last envelope or a partition therefore only delays delivery, as long as some cache has the
-//!    envelopes. Tips are unverified, so they trigger requests but never state changes.
+//!    less often once they stay the same. If the subscribers are known to form a ring, only the
+//!    next node on it is sent tips, once for each envelope. A new neighbour is sent the tips
+//!    immediately. A lost last envelope or a partition therefore only delays delivery, as long as
+//!    some cache has the envelopes. Tips are unverified, so they trigger requests but never state
+//!    changes.
 //! 5. **Progress.** If an author is a neighbour, this node reports its position in the author's
 //!    stream to the author, which uses it for flow control and waits for it before stopping. A
 //!    report is sent once `report_bytes` more bytes have been processed, at most every

@@ -14,6 +14,9 @@ use crate::{
     link::proto::{Frame, Have, MAX_ENTRIES, MAX_FRAME, Tip, Tips, Want},
 };
 
+/// A tip that has stayed the same for this many rounds is sent only once in as many.
+const SLOW_ROUNDS: u8 = 4;
+
 impl Inbox {
     pub(super) fn on_tips(&mut self, from: PublicKey, tips: Tips) {
         for tip in tips.tips {
@@ -140,7 +143,10 @@ impl Inbox {
         for (author, stream) in &mut topic.streams {
             let is_due = match successor {
                 Some(_) => is_new || stream.tips_left > 0,
-                None => stream.still_rounds == 0 || stream.still_rounds.is_power_of_two(),
+                None => {
+                    stream.still_rounds < SLOW_ROUNDS
+                        || stream.still_rounds.is_multiple_of(SLOW_ROUNDS)
+                }
             };
             if now >= stream.active + idle {
                 stream.tips_left = 0;
@@ -154,7 +160,7 @@ impl Inbox {
                 }
             }
             let is_still = stream.aged == stream.next;
-            stream.still_rounds = if is_still { stream.still_rounds.saturating_add(1) } else { 0 };
+            stream.still_rounds = if is_still { stream.still_rounds.wrapping_add(1) } else { 0 };
             stream.aged = stream.next;
         }
         let Some(first) = successor.or_else(|| pick(&topic.neighbours, &mut self.rng)) else {

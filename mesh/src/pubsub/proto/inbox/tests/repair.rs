@@ -193,7 +193,7 @@ fn every_neighbour_is_sent_tips_until_the_stream_is_idle() {
     fixture.gossip(ALICE, &envelope(AUTHOR, 1));
     fixture.pass_ms(30_000);
     let sent_tips = fixture.sent_tips();
-    assert_eq!(sent_tips.len(), 1 + 28, "to both, and then one a second");
+    assert_eq!(sent_tips.len(), 2 + 3 + 6, "to both, then each second, and then each fourth");
     for neighbour in [ALICE, BOB] {
         assert!(sent_tips.iter().any(|(to, _)| *to == peer(neighbour)));
     }
