@@ -90,9 +90,9 @@ pub(super) struct Manifest {
     version: u32,
     /// The number of the cluster's members, which are the first nodes.
     pub(super) founders: u8,
-    /// Whether the testnet began with more than [`MAX_SERVERS`] nodes.
-    #[serde(default)]
-    is_large: bool,
+    /// The number of nodes at the first start, if they were too many to be all founders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_nodes: Option<u8>,
     pub(super) nodes: u8,
     pub(super) port: u16,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -120,7 +120,7 @@ impl Manifest {
 
     /// Whether a node runs everything. Any other has only its API, the mesh and the spaces.
     pub(super) const fn is_server(&self, node: u8) -> bool {
-        node <= if self.is_large { self.founders } else { MAX_SERVERS }
+        node <= if self.first_nodes.is_some() { self.founders } else { MAX_SERVERS }
     }
 
     /// Returns the address of a listener, if the node has it.
@@ -346,20 +346,21 @@ impl Folder {
             Some(stored) => stored,
             None => {
                 let identity = Some(self.new_identity()?);
-                let is_large = nodes > MAX_SERVERS;
-                let founders = if is_large { DEFAULT_NODES } else { nodes };
+                let first_nodes = (nodes > MAX_SERVERS).then_some(nodes);
+                let founders = if first_nodes.is_some() { DEFAULT_NODES } else { nodes };
                 Manifest {
                     version: VERSION,
                     founders,
-                    is_large,
+                    first_nodes,
                     nodes,
                     port: DEFAULT_PORT,
                     identity,
                 }
             }
         };
+        let first_nodes = manifest.first_nodes.unwrap_or(manifest.founders);
         ensure!(
-            shape.nodes.is_none() || nodes == manifest.nodes || nodes == manifest.founders,
+            shape.nodes.is_none() || nodes == manifest.nodes || nodes == first_nodes,
             "the testnet has {} nodes, not {nodes}: see `aether testnet add` and `reset`",
             manifest.nodes
         );
@@ -379,7 +380,7 @@ impl Folder {
     pub(super) fn prepare(&self, manifest: &Manifest, node: u8) -> anyhow::Result<()> {
         files::create_private_dir(&self.data(node))?;
         let logs = self.data(node).join("logs");
-        if !logs.exists() {
+        if manifest.is_server(node) && !logs.exists() {
             fs::create_dir(&logs)?;
             fs::write(logs.join("access.log"), access_log::sample(node))?;
         }
@@ -402,5 +403,29 @@ impl Folder {
             removed.with_context(|| format!("can't delete {}", path.display()))?;
         }
         Ok(has_manifest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_few_nodes_are_servers_and_the_settings_of_each_fit_its_listeners() {
+        for (nodes, servers) in [(1, MAX_SERVERS), (30, MAX_SERVERS), (31, 5), (MAX_NODES, 5)] {
+            let scratch = tempfile::tempdir().unwrap();
+            let folder = Folder(scratch.path().to_owned());
+            let manifest = folder.plan(Shape { nodes: Some(nodes), port: None }).unwrap();
+            folder.save(&manifest).unwrap();
+            assert!(folder.plan(Shape { nodes: Some(5), port: None }).is_err());
+            for node in [1, servers, servers + 1, MAX_NODES] {
+                assert_eq!(manifest.is_server(node), node <= servers, "{node} of {nodes}");
+                let settings = manifest.settings(node, toml::Table::new());
+                for listener in [Listener::Api, Listener::Etcd, Listener::Nats, Listener::Site] {
+                    let is_set = settings.contains(&manifest.address(node, listener).to_string());
+                    assert_eq!(is_set, manifest.listening(node, listener).is_some());
+                }
+            }
+        }
     }
 }
