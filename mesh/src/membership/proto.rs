@@ -37,8 +37,8 @@
 //!    `max_members` a new member can still communicate but isn't listed.
 //! 9. **Comparisons** recover lost news. Nodes [with exchanges](Roster::with_exchanges) send a
 //!    digest of their roster on connecting, and to one peer every eight seconds. A lasting
-//!    difference makes the receiver ask for the cards that differ. Other members are sent some
-//!    cards on connecting, and a random one with every fourth ping.
+//!    difference makes the receiver ask for the cards that differ, and then the sender. Other
+//!    members are sent some cards on connecting, and a random one with every fourth ping.
 //! 10. **Isolation.** A node of a large mesh that loses most of its neighbours at once may be cut
 //!     off itself. If a peer that has kept its own turns out to be a member that the node has given
 //!     up, or to list one, the node withdraws its suspicions and tombstones. Otherwise each laptop

@@ -84,7 +84,9 @@ pub(super) struct Comparisons {
     differing: BTreeSet<PublicKey>,
     /// The peers that have just connected. Their first digest always counts.
     new: BTreeSet<PublicKey>,
-    next_digest: Time,
+    pub(super) next_digest: Time,
+    /// The peer that was last sent the digest, until it asks for cards.
+    offered_to: Option<PublicKey>,
     asked: Option<(PublicKey, Time)>,
     /// The peer from which this node is fetching its first roster, which others know already.
     pub(super) first_source: Option<PublicKey>,
@@ -144,6 +146,11 @@ impl Roster {
         }
         if let Some(buckets) = exchange.buckets {
             self.answer(from, &buckets);
+            // The difference may as well be what this node lacks, and a node with few links is
+            // rarely sent a digest.
+            if self.comparisons.offered_to.take_if(|peer| *peer == from).is_some() {
+                self.comparisons.differing.insert(from);
+            }
         }
     }
 
@@ -293,6 +300,7 @@ impl Roster {
         let peers = self.connected.iter().copied().filter(|peer| self.exchanges_with(peer));
         let peer = self.rotated(peers.collect()).pop();
         if let Some((peer, digest)) = peer.zip(self.digest()) {
+            self.comparisons.offered_to = Some(peer);
             self.send_exchange(peer, Exchange { digest: Some(digest), ..Exchange::default() });
         }
     }

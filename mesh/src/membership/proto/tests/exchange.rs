@@ -96,6 +96,16 @@ fn lost_news_is_fetched_with_few_other_cards() {
 }
 
 #[test]
+fn lost_news_is_fetched_by_a_node_that_is_sent_no_digest() {
+    let mut pair = Pair::connect([roster(1, 2..100), roster(2, (1..100).filter(|n| *n != 2))]);
+    pair.pass(5);
+    pair.rosters[0].comparisons.next_digest = Time::MAX;
+    pair.rosters[1].members.remove(&peer(50));
+    pair.pass(10);
+    assert!(pair.rosters[1].members.contains_key(&peer(50)));
+}
+
+#[test]
 fn a_tombstone_goes_to_a_peer_that_lists_the_member_as_a_suspicion_or_a_farewell() {
     let mut rosters = [roster(1, [2]), roster(2, [1, 3, 4])];
     rosters[0].add_tombstone(peer(3), (INCARNATION, 1), None);
