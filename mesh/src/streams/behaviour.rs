@@ -242,7 +242,8 @@ impl Behaviour {
     }
 
     /// Returns the connection on which to open streams. Prefers a direct one, then the transport
-    /// for the traffic, then one dialed by the smaller peer id, then the oldest.
+    /// for the traffic, then one that has streams and so must stay, then one dialed by the smaller
+    /// peer id, then the oldest.
     fn best_connection(&self, peer: &PeerId, traffic: Traffic) -> Option<ConnectionId> {
         let takes_quic = self.prefers_quic && traffic == Traffic::Messages;
         let preferred = if takes_quic { Path::Quic } else { Path::Tcp };
@@ -252,6 +253,8 @@ impl Behaviour {
             (
                 connection.path == Path::Relayed,
                 connection.path != preferred,
+                // The peer learns a little later that a stream has ended.
+                connection.is_idle() && connection.idle_ticks > 0,
                 !is_dialed_by_smaller,
                 **id,
             )
@@ -447,6 +450,19 @@ mod tests {
             behaviour.on_tick();
         }
         assert_eq!(Vec::from_iter(behaviour.surplus(&peer)), [tcp]);
+    }
+
+    #[test]
+    fn of_two_connections_the_one_without_streams_is_closed() {
+        let peer = PeerId::random();
+        let ids = [0, 1].map(ConnectionId::new_unchecked);
+        for (busy, idle) in [(ids[0], ids[1]), (ids[1], ids[0])] {
+            let mut behaviour = behaviour(PeerId::random());
+            let _handlers = ids.map(|id| behaviour.on_connected(peer, id, (true, Path::Tcp)));
+            let _stream = Arc::clone(&behaviour.peers[&peer].connections[&busy].in_use);
+            behaviour.on_tick();
+            assert_eq!(Vec::from_iter(behaviour.surplus(&peer)), [idle]);
+        }
     }
 
     #[test]
