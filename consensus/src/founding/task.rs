@@ -20,8 +20,7 @@ use super::{
     proto::{Founding, Stage, Transcript},
     table::{Records, Table},
 };
-use crate::storage::chain::Chain;
-use crate::{env::now, search::Search};
+use crate::{env::now, search::Search, storage::chain::Chain};
 
 /// The name of the service that exchanges transcripts.
 const SERVICE: &str = "aether-groups";
