@@ -9,6 +9,8 @@
 set -euo pipefail
 nodes=${1:-100} rounds=${2:-5}
 servers=5
+# In a smaller testnet all nodes vote, and the kills would hit validators.
+((nodes > 30)) || { echo "NODES is $nodes: give a number from 31 to 100" >&2; exit 2; }
 for program in curl jq; do
     command -v "$program" >/dev/null && continue
     "$(dirname "$0")/../../../testnet/checks/omit.sh" tour/churn "$program is needed"
