@@ -6,6 +6,7 @@ pub(crate) mod erased;
 mod exit;
 pub(crate) mod handle;
 pub(crate) mod health;
+pub(crate) mod history;
 pub(crate) mod joining;
 mod linking;
 mod links;

@@ -81,6 +81,7 @@
 //! | `clocks` | the voters' median clock, and jumps of time |
 //! | `simplex` | agreement on the order of blocks |
 //! | `comparison` | reports between members, and what follows from them |
+//! | `history` | fetching old blocks, and who has the last copy of them |
 //! | `barriers` | confirming that a member's state is current |
 //! | `elections` | changes of the validator set |
 //! | `member` | when a member may vote, and when it must stop |
@@ -107,6 +108,7 @@ mod earlier;
 mod elections;
 mod execution;
 mod founding;
+mod history;
 mod light;
 #[cfg_attr(not(feature = "net"), allow(dead_code, reason = "only the driver stores anchors"))]
 mod member;
@@ -170,11 +172,13 @@ pub use self::{
         elections::Elective,
         handle::{Group, Sent},
         health::{Condition, Health},
+        history::BlockCursor,
         joining::{FoundedGroup, PendingGroup},
         options::Options,
         status::{Progress, Status},
         subscriptions::{AppliedCommands, Blocks},
     },
+    history::proto::History,
     recovery::{
         closed::resync,
         error::RecoveryError,

@@ -8,7 +8,8 @@
 //! validator set, and [`ballots`] let validators vote on changing it. The first validators agree on
 //! a genesis through the [`founding`] protocol. [`absences`] decide which leaders to skip, and
 //! [`uncommitted`] when records are written. A block may state the [`quorum_rules`]. Members check
-//! themselves by [`comparison`], and their reads by [`barriers`].
+//! themselves by [`comparison`], and their reads by [`barriers`]. They fetch the [`history`] that
+//! they lack.
 
 #[doc(hidden)]
 pub use crate::member::proto as member;
@@ -18,6 +19,7 @@ pub use crate::{
     elections::proto::{ballots, epochs as elections},
     execution::{parts::proto as parts, proto as sessions, quorum_rules::proto as quorum_rules},
     founding::proto as founding,
+    history::proto as history,
     light::proto as tree,
     simplex::proto::{
         absences, block, compact, item, leaders, message, pace, record, replica as simplex,

@@ -3,7 +3,8 @@
 #![no_main]
 
 use aether_consensus::proto::{
-    barriers, compact::Compact, comparison::Report, elections::Elections, message::Message,
+    barriers, compact::Compact, comparison::Report, elections::Elections, history,
+    message::Message,
 };
 use aether_consensus::sharing::proto::Frame;
 use aether_core::Hash;
@@ -23,6 +24,9 @@ fuzz_target!(|data: &[u8]| {
         assert_eq!(Report::decode(&report.encode()), Ok(report));
     }
     if let Ok(Some(message)) = barriers::Message::decode(data) {
+        assert_eq!(message.encode(), data);
+    }
+    if let Ok(message) = history::Message::decode(&group, data) {
         assert_eq!(message.encode(), data);
     }
     if let Ok(Some(frame)) = Frame::decode(data) {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use aether_light::{Evidence, Genesis, GroupId, StateRoot, sparse::SparseProof};
-use aether_store::{Batch, ReadError, Store};
+use aether_store::{Batch, CommitError, ReadError, Store};
 use tokio::time::Instant;
 
 pub(crate) use self::apply::ApplyError;
@@ -21,13 +21,13 @@ use super::{
     batch::accepted_part,
     changes::ChangeLog,
     erased::Machine,
-    machine::View,
+    machine::{State, View},
     offence::Offence,
     parts::proto::{Assembler, MAX_LARGE_COMMAND},
     proto::{Sessions, Skipped},
     quorum_rules::proto::QuorumRules,
     reader::Reader,
-    replies::{Completion, QueryFn},
+    replies::{Completion, LocalDone, LocalFn, QueryFn},
     subscriber::Subscriber,
 };
 use crate::{
@@ -46,7 +46,7 @@ use crate::{
             SESSIONS, row,
         },
         rows::Rows,
-        source::{RowSource as _, Span},
+        source::{Changes, RowSource as _, Span},
     },
 };
 
@@ -314,6 +314,30 @@ impl Execution {
         let view = View::new(&self.rows, self.height);
         let machine: &dyn Any = &*self.machine;
         query(Ok((machine, &view)));
+    }
+
+    /// Runs a query on the local rows. Returns its changes, unless it has failed and been answered.
+    pub(crate) fn with_local_rows(&self, run: LocalFn) -> Option<(Changes, LocalDone)> {
+        let view = View::new(&self.rows, self.height);
+        let mut state = State::new(self.group, &self.rows, self.height, self.elections.wanted());
+        state.local_rows = Some(&self.local);
+        let done = run(Ok((&*self.machine, &view, &mut state.local())))?;
+        match view.failure().or_else(|| state.before_block().failure()) {
+            None => Some((state.local_changes, done)),
+            Some(reason) => {
+                done(Err(SubmitError::Read { reason }));
+                None
+            }
+        }
+    }
+
+    /// Writes local rows between two blocks, after the blocks' own changes were committed.
+    pub(crate) fn write_local_rows(
+        &mut self,
+        changes: Changes,
+        store: &Store,
+    ) -> Result<(), CommitError> {
+        self.local.write_now(changes, store)
     }
 
     /// Returns the current state, for another thread.

@@ -116,8 +116,9 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Returns for how long this member keeps [local rows](State::local) about past blocks:
-    /// [`Duration::MAX`] for ever, and `None`, the default, if the state machine writes none. The
-    /// time may differ between members.
+    /// [`Duration::MAX`] for ever, and `None`, the default, if the state machine writes none, or
+    /// can [make them](crate::Group::blocks_down_from) from old blocks. The time may differ between
+    /// members.
     ///
     /// Snapshots lack those rows. So a member that is less than this time behind executes the
     /// blocks that it has missed, if a peer has them. A limited time also delays the

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::{
     erased::AnyReply,
-    machine::{Applied, View},
+    machine::{Applied, LocalRows, View},
     subscriber::Delivery,
 };
 use crate::error::SubmitError;
@@ -28,3 +28,13 @@ pub(crate) enum Completion {
     Event(Delivery),
     Changes(u64),
 }
+
+/// A query that may change the local rows. Unless it has failed, it returns how to answer.
+pub(crate) type LocalFn =
+    Box<dyn FnOnce(Result<LocalAccess<'_, '_, '_>, SubmitError>) -> Option<LocalDone> + Send>;
+
+/// The state machine, the agreed rows and the local rows.
+pub(crate) type LocalAccess<'q, 's, 'a> = (&'q dyn Any, &'q View<'a>, &'q mut LocalRows<'s, 'a>);
+
+/// Answers a [`LocalFn`], once its changes are written or have failed.
+pub(crate) type LocalDone = Box<dyn FnOnce(Result<(), SubmitError>)>;

@@ -299,8 +299,8 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn health(&self, node: &Node) -> Result<Health, SubmitError> {
-        let (status, progress, concerns) = self.member.request(Request::Health).await?;
-        Ok(Health::observe(node, status, progress, concerns).await)
+        let (status, progress, concerns, history) = self.member.request(Request::Health).await?;
+        Ok(Health::observe(node, status, progress, concerns).await.with(history))
     }
 
     /// Like [`health`](Self::health), without asking the node which validators are silent or alive.
@@ -308,8 +308,8 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn health_by_links(&self) -> Result<Health, SubmitError> {
-        let (status, progress, concerns) = self.member.request(Request::Health).await?;
-        Ok(Health::judge(&status, progress, concerns, None))
+        let (status, progress, concerns, history) = self.member.request(Request::Health).await?;
+        Ok(Health::judge(&status, progress, concerns, None).with(history))
     }
 
     /// Returns this member's report, and then the latest one of each peer that it hears from.

@@ -6,7 +6,10 @@ use aether_core::PublicKey;
 use aether_mesh::{Node, PeerId, identity::peer_id};
 
 use super::status::{Progress, Status};
-use crate::comparison::proto::{Concern, Halt};
+use crate::{
+    comparison::proto::{Concern, Halt},
+    history::proto::History,
+};
 
 /// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
 const MAX_SILENCE: Duration = Duration::from_secs(15);
@@ -27,10 +30,13 @@ pub struct Health {
     pub has_joined: bool,
     /// Whether this validator has [lost votes](Progress::is_abstaining).
     pub is_abstaining: bool,
-    /// Whether the group doesn't need this member: it is a follower, or a quorum votes without it.
+    /// Whether the group doesn't need this member: it is a follower, or a quorum votes without it,
+    /// and no archive [waits](History::awaited) for its blocks.
     pub may_stop: bool,
     /// What is wrong with the validators or the clocks.
     pub concerns: Vec<Concern>,
+    /// How this member's old blocks compare with its peers'.
+    pub history: History,
 }
 
 /// The state of a member in its [`Health`].
@@ -103,6 +109,10 @@ impl Health {
         }
     }
 
+    pub(super) fn with(self, history: History) -> Self {
+        Self { may_stop: self.may_stop && history.awaited.is_none(), history, ..self }
+    }
+
     /// Judges a member by its own reports, and by what its node knows of the validators.
     pub(super) async fn observe(
         node: &Node,
@@ -171,6 +181,7 @@ impl Health {
             is_abstaining,
             may_stop: is_follower || (!is_needed && stalled_for.is_none()),
             concerns,
+            history: History::default(),
         }
     }
 }

@@ -15,6 +15,7 @@
 //! | 5 | the [finality](aether_light::Finality) of a block that contradicts the peer's report |
 //! | 6 | a [refusal](crate::execution::pool::Refusal) of commands |
 //! | 7 | a [message](crate::proto::barriers::Message) of a read barrier |
+//! | 8 | a [message](crate::proto::history::Message) about old blocks |
 //!
 //! Release 0.1.0 closes a link at a frame of kind 4 or above. So a member sends those only to peers
 //! that have sent the [`GREETING`], and itself ignores kinds that it doesn't know.
@@ -73,6 +74,8 @@ pub(super) const FINALITY: u8 = 5;
 pub(super) const REFUSAL: u8 = 6;
 /// The first byte of a frame with a message of a read barrier.
 pub(super) const BARRIER: u8 = 7;
+/// The first byte of a frame with a message about old blocks.
+pub(super) const HISTORY: u8 = 8;
 /// The first frame on a link. To release 0.1.0 it is an empty list of commands.
 pub(super) const GREETING: &[u8] = &[COMMANDS];
 

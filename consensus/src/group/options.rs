@@ -27,7 +27,8 @@ pub struct Options {
     /// checkpoint, which no peer needs to catch up, are pruned. This member then cannot prove their
     /// items, and subscribers [start](crate::Status::begins_after) at the remaining blocks. After
     /// an outage, an archive node fetches the blocks that it missed instead of a snapshot, if any
-    /// validator has them. Default: `true`.
+    /// validator has them. One that starts from a snapshot fetches and verifies the older blocks in
+    /// the background, from any linked member that has them. Default: `true`.
     pub archives: bool,
 }
 

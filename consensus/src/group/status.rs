@@ -40,6 +40,7 @@ pub struct Status {
     /// This member's state root.
     pub root: Hash,
     /// The height after which this member has blocks: 0, unless it installed a snapshot or pruned.
+    /// On an [archive](crate::Options::archives) it falls, as the older blocks arrive.
     pub begins_after: u64,
     /// The height of the latest snapshot that other members can start from; 0 before the first.
     pub checkpoint: u64,

@@ -23,7 +23,7 @@ impl<S: StateMachine> Group<S> {
     /// Subscribes to the finalized blocks above a height, in order: first the stored blocks, then
     /// each new one. A subscriber buffers at most about 2 MiB of blocks, however far behind it is.
     ///
-    /// A late joiner may have started from a snapshot, and has no blocks below it
+    /// A late joiner may have started from a snapshot, and may lack blocks below it
     /// ([`Status::begins_after`](crate::Status::begins_after)). The first block is then higher than
     /// requested. Blocks may contain expired or repeated items: see [`commands`](Self::commands).
     pub fn subscribe(&self, after: u64) -> Blocks<S> {

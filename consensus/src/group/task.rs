@@ -11,6 +11,7 @@
 //! | [`Unlogged`] | the final blocks that wait for their records |
 //! | [`ChainWriter`] | the commits of applied blocks |
 //! | [`Archive`] | which old blocks to keep, and the search for missed ones |
+//! | [`Backfill`] | the requests for blocks below the first that this member has |
 //! | [`Proposals`] | the proposals whose commands have not all arrived |
 //! | [`ProposalPacing`] | when this leader builds its block |
 //! | [`Sending`] | when commands are sent, and sent again |
@@ -20,6 +21,7 @@
 
 mod anchoring;
 mod archive;
+pub(super) mod backfill;
 pub(super) mod barriers;
 mod catch_up;
 mod chain_writer;
@@ -63,6 +65,7 @@ use tokio_util::sync::DropGuard;
 pub(super) use self::opening::start;
 use self::{
     archive::Archive,
+    backfill::Backfill,
     barriers::Reads,
     chain_writer::{ChainWriter, OnCommit},
     lag::Lag,
@@ -147,6 +150,7 @@ struct Driver {
     stalled_until: Option<Instant>,
     lag: Lag,
     archive: Archive,
+    backfill: Backfill,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
     member: Member,

@@ -14,7 +14,7 @@
 //! | 5 | the checkpoint state |
 //! | 6 | the head of the snapshot being built |
 //! | 7, 0 to 2, key | the pre-image of a row, page or part changed during that build (0, or 1 and the value) |
-//! | 8 | header of the block whose state this member started from (182 or 214), [root](StateRoot) |
+//! | 8 | header of the last block that this member lacks (182 or 214), [root](StateRoot) |
 //! | 9 | empty: the data is unusable, because a snapshot was being installed over it |
 //! | 10 | the validator sets: see [`Elections`](crate::proto::elections::Elections) |
 //! | 11, epoch (8) | the [handover](Handover) to this epoch |
@@ -28,9 +28,10 @@
 //! | 32, number (8), id (32) | a transaction that a mempool shares; it is never wiped |
 //!
 //! Integers are big endian. The blocks finalized by one certificate are written together with all
-//! rows that they change.
+//! rows that they change. A root of zeros is unknown: the member has never executed that block.
 
 mod checks;
+mod history;
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -41,6 +42,7 @@ use aether_core::{
 use aether_light::{Certificate, Finality, Genesis, GroupId, Handover, Header, Proof, StateRoot};
 use aether_store::{Batch, Durability, Keyspace, Position, Segments, Store};
 
+use self::history::UNKNOWN_ROOT;
 use super::{
     block_row::{BlockRow, FinalHeader},
     log_name,
@@ -400,17 +402,20 @@ impl Chain {
         self.above(after).take(most).map(|item| Ok(item?.head.header)).collect()
     }
 
-    /// Returns the state root at the genesis, at the base, or after a written block.
+    /// Returns the state root at the genesis, at the base, or after a block that this member has
+    /// executed and written.
     pub(crate) fn root_at(&self, height: u64) -> Result<Option<StateRoot>, OpenError> {
         if height == 0 {
             return Ok(Some(StateRoot::first(&self.group)));
         }
         if let Some(value) = self.blocks.get(&row(&self.group, BLOCKS, &height.to_be_bytes()))? {
-            return Ok(Some(BlockRow::decode(value)?.root));
+            return Ok(Some(BlockRow::decode(value)?.root).filter(|root| *root != UNKNOWN_ROOT));
         }
         let base = self.rows.get(&row(&self.group, BASE, &[]))?;
         let base = base.and_then(|base| decode_base(&self.group, &base));
-        Ok(base.filter(|(tip, _)| tip.height == height).map(|(_, root)| root))
+        Ok(base
+            .filter(|(tip, root)| tip.height == height && *root != UNKNOWN_ROOT)
+            .map(|(_, root)| root))
     }
 
     /// Returns a proof that an item is final, or `None` if there is no such item.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aether_store::{Batch, Keyspace, ReadError, Store};
+use aether_store::{Batch, CommitError, Durability, Keyspace, ReadError, Store};
 use quick_cache::{Weighter, sync::Cache};
 
 use super::{
@@ -74,6 +74,24 @@ impl Rows {
             };
         }
         self.flushed = height;
+    }
+
+    /// Writes changes that belong to no block, and waits for that. All blocks' changes must have
+    /// been committed.
+    pub(crate) fn write_now(&mut self, changes: Changes, store: &Store) -> Result<(), CommitError> {
+        let mut batch = Batch::new();
+        for (key, value) in &changes {
+            match value {
+                Some(value) => batch.put(&self.keyspace, self.row(key), value),
+                None => batch.remove(&self.keyspace, self.row(key)),
+            };
+        }
+        store.commit(batch, Durability::Buffered).wait()?;
+        for key in changes.keys() {
+            self.cache.remove(key);
+            self.dirty.remove(key);
+        }
+        Ok(())
     }
 
     /// Records that everything up to `height` can be read from the store.

@@ -12,6 +12,7 @@ mod groups;
 mod histories;
 mod large;
 mod local_rows;
+mod old_blocks;
 mod old_copies;
 mod outages;
 mod proofs;

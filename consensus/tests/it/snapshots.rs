@@ -31,6 +31,11 @@ pub(crate) async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<
     Group::open(mesh.node(index), genesis, TextStore, Options::default()).await.unwrap()
 }
 
+pub(crate) async fn open_pruning(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<TextStore> {
+    let options = Options { archives: false, ..Options::default() };
+    Group::open(mesh.node(index), genesis, TextStore, options).await.expect("the group opens")
+}
+
 pub(crate) async fn fill(group: &Group<TextStore>, names: std::ops::Range<u64>) {
     for name in names {
         let text = "x".repeat(60_000 + usize::try_from(name).unwrap());
@@ -68,7 +73,7 @@ async fn a_member_that_comes_late_begins_with_a_snapshot_and_goes_on() {
     fill(&groups[0], 0..90).await;
     until(&groups[1], "a checkpoint", |status| status.checkpoint > 0).await;
     fill(&groups[1], 90..100).await;
-    groups.push(open(&mesh, 4, &genesis).await);
+    groups.push(open_pruning(&mesh, 4, &genesis).await);
     let tip = groups[1].status().await.unwrap().height;
     until(&groups[4], "a late member", |status| status.height >= tip).await;
     let late = groups[4].status().await.unwrap();
@@ -89,7 +94,7 @@ async fn a_member_that_comes_late_begins_with_a_snapshot_and_goes_on() {
     groups.pop().unwrap().shutdown().await;
     mesh.stop(4).await;
     mesh.start(4).await;
-    let again = open(&mesh, 4, &genesis).await;
+    let again = open_pruning(&mesh, 4, &genesis).await;
     assert_eq!(again.status().await.unwrap().begins_after, late.begins_after);
     fill(&again, 110..112).await;
     let expected = soon("a question", groups[1].query(all)).await.unwrap();
@@ -119,7 +124,7 @@ async fn checkpoints_follow_on_each_other_over_restarts() {
         mesh.start(0).await;
     }
     let group = open(&mesh, 0, &genesis).await;
-    let late = open(&mesh, 1, &genesis).await;
+    let late = open_pruning(&mesh, 1, &genesis).await;
     let tip = group.status().await.unwrap().height;
     until(&late, "a late member", |status| status.height >= tip).await;
     assert_eq!(late.status().await.unwrap().begins_after, checkpoints[1]);

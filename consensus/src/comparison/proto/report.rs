@@ -116,6 +116,10 @@ pub struct Report {
     /// One of the validators that it hears from, in turn, with that one's run. Two processes with
     /// one key may share the links between them, so that no single peer hears both.
     pub sighting: Option<(PublicKey, Nonce)>,
+    /// The height after which it has blocks. Releases before 0.1.2 end their report before this.
+    pub begins_after: Option<u64>,
+    /// Whether it says that it keeps all blocks, and fetches those that it lacks.
+    pub is_archive: bool,
 }
 
 impl Report {
@@ -132,6 +136,8 @@ impl Report {
             has_memory: false,
             activity: Activity::Following,
             sighting: None,
+            begins_after: None,
+            is_archive: false,
         }
     }
 
@@ -147,6 +153,9 @@ impl Report {
             None => writer.u8(0),
             Some((key, run)) => writer.u8(1).array(key.as_bytes()).array(run),
         };
+        if let Some(height) = self.begins_after {
+            writer.u64(height).u8(self.is_archive.into());
+        }
         writer.finish()
     }
 
@@ -157,7 +166,7 @@ impl Report {
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut reader = Reader::new(bytes);
         let unknown = Activity::Halted(Halt::Failure);
-        Ok(Self {
+        let mut report = Self {
             epoch: reader.u64()?,
             height: reader.u64()?,
             block: Hash::from_bytes(reader.array()?),
@@ -171,7 +180,14 @@ impl Report {
                 0 => None,
                 _ => Some((PublicKey::from_bytes(reader.array()?), reader.array()?)),
             },
-        })
+            begins_after: None,
+            is_archive: false,
+        };
+        if let (Ok(height), Ok(is_archive)) = (reader.u64(), reader.u8()) {
+            report.begins_after = Some(height);
+            report.is_archive = is_archive == 1;
+        }
+        Ok(report)
     }
 }
 
@@ -188,6 +204,9 @@ mod tests {
                 Report { clock: 5, rules: 6, has_memory: true, activity, sighting, ..plain };
             let mut bytes = report.encode();
             assert!(Report::decode(&bytes[..bytes.len() - 1]).is_err());
+            assert_eq!(Report::decode(&bytes), Ok(report));
+            let report = Report { begins_after: Some(1), is_archive: true, ..report };
+            bytes = report.encode();
             bytes.push(9);
             assert_eq!(Report::decode(&bytes), Ok(report));
         }

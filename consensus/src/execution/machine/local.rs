@@ -10,7 +10,8 @@ use crate::storage::source::{RowIter, Span};
 ///
 /// Reads return the agreed row with a key, or else the local one. So does a
 /// [`Reader`](crate::Reader), if the state machine has a
-/// [`local_history`](crate::StateMachine::local_history). Queries see only agreed rows.
+/// [`local_history`](crate::StateMachine::local_history). Queries see only agreed rows,
+/// except that of [`Group::with_local_rows`](crate::Group::with_local_rows).
 ///
 /// Local rows stay as they are when a snapshot takes the state forward, or back after a divergence.
 /// Note in one of them how far they reach. A [resync](crate::resync) removes all, and so does a
@@ -42,6 +43,11 @@ impl LocalRows<'_, '_> {
     /// Iterates over the rows of a range in ascending order, reading them as needed.
     pub fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<'_> {
         self.0.view.until_error(self.iter(Span::new(range)))
+    }
+
+    /// Returns the last `most` rows of a range, in descending order.
+    pub fn last(&self, range: Range<&[u8]>, most: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
+        self.0.view.until_error(self.iter(Span::new(range).reversed())).take(most).collect()
     }
 
     fn iter(&self, span: Span<'_>) -> RowIter<'_> {

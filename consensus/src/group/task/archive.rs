@@ -1,4 +1,5 @@
-//! How an archive node, which retains all blocks, finds the blocks that it has missed.
+//! How an archive node, which retains all blocks, finds the blocks that it has missed. One that has
+//! no blocks yet starts from a snapshot, and [fetches](super::backfill) the older ones afterwards.
 //!
 //! Installing a snapshot discards all stored blocks. An archive node that is offered a snapshot
 //! therefore first asks every peer for its next block, whereas the protocol asks only the

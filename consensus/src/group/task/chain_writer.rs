@@ -10,6 +10,8 @@ use aether_store::{Batch, CommitError, Durability, FlushRequest, Store, Ticket};
 use rand::RngExt as _;
 use tokio::time::Instant;
 
+use crate::simplex::proto::replica::Tip;
+
 /// The maximum number of pending commits before a member ignores incoming frames. Each holds a few
 /// seconds of changes, or the rows of 8 MiB of blocks.
 const MAX_BEHIND: usize = 16;
@@ -28,6 +30,8 @@ pub(super) enum OnCommit {
     Stored { epoch: u64, view: u64, ends: bool, segment: Option<u64> },
     /// Everything is written that was applied when a backup asked for it.
     Flushed(FlushRequest),
+    /// The blocks from height `top` down to the one after `base` are written.
+    Backfilled { top: u64, base: Tip },
     /// A note about this member is synced.
     Noted,
 }

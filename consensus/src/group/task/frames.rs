@@ -83,6 +83,7 @@ impl Driver {
                 Err(error) => self.penalize(from, &error.to_string()),
             },
             Some((&links::FINALITY, bytes)) => self.on_finality(from, bytes),
+            Some((&links::HISTORY, bytes)) => self.on_history_frame(from, bytes),
             Some((&links::REFUSAL, bytes)) => match Refusal::decode(bytes) {
                 Ok(refusal) => self.on_refusal(from, refusal),
                 Err(error) => self.penalize(from, &error.to_string()),

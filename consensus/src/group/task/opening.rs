@@ -196,6 +196,7 @@ impl Driver {
             writer: ChainWriter::new(store.clone(), chain.height()),
             timekeeper: Timekeeper::new(chain.noted_time()?, wall()),
             archive: Archive::new(options.archives, execution.local_history()),
+            backfill: super::Backfill::default(),
             execution,
             chain,
             pool: Pool::new(random_nonce(), options.max_waiting, metrics.finality.clone()),

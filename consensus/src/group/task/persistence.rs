@@ -144,6 +144,7 @@ impl Driver {
                     self.update_work();
                 }
             }
+            Ok(OnCommit::Backfilled { top, base }) => self.on_backfilled(top, base),
             Ok(OnCommit::Noted) => {}
             Ok(OnCommit::Flushed(request)) => drop(request),
             Err(error) => self.on_disk_error(&error),

@@ -5,6 +5,7 @@ use crate::{
     comparison::proto::Concern,
     env::now,
     group::status::{Progress, Status},
+    history::proto::History,
     simplex::proto::replica::Peer,
 };
 
@@ -39,7 +40,7 @@ impl Driver {
     }
 
     /// Returns all that health is judged by. A new link counts once the peer has spoken.
-    pub(super) fn health(&self) -> (Status, Progress, Vec<Concern>) {
+    pub(super) fn health(&self) -> (Status, Progress, Vec<Concern>, History) {
         let mut status = self.status();
         status.linked.retain(|index| {
             let peer = Peer::validator(*index);
@@ -47,7 +48,7 @@ impl Driver {
                 self.peers.key(peer).is_some_and(|key| self.comparison.has_heard(&key));
             has_spoken || !self.peers.is_new(peer)
         });
-        (status, self.progress(), self.concerns())
+        (status, self.progress(), self.concerns(), self.history())
     }
 
     fn concerns(&self) -> Vec<Concern> {

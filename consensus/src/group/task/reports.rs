@@ -44,6 +44,8 @@ impl Driver {
             has_memory,
             activity,
             sighting: self.comparison.sighting(self.clock.now(), self.reporting.count),
+            begins_after: Some(self.chain.base_height()),
+            is_archive: self.options.archives,
             ..Report::new(epoch, tip.height, tip.hash, self.chain.root().hash())
         }
     }
@@ -57,8 +59,11 @@ impl Driver {
     }
 
     pub(super) fn reports(&self) -> Vec<(PublicKey, Report)> {
-        let others = self.comparison.reports(self.clock.now()).map(|(key, report)| (*key, *report));
-        [(self.key, self.report())].into_iter().chain(others).collect()
+        [(self.key, self.report())].into_iter().chain(self.peers_reports()).collect()
+    }
+
+    pub(super) fn peers_reports(&self) -> Vec<(PublicKey, Report)> {
+        self.comparison.reports(self.clock.now()).map(|(key, report)| (*key, *report)).collect()
     }
 
     /// Reports to all peers, if that is due or there is news.

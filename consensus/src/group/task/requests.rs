@@ -6,6 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     Driver,
+    backfill::OldBlocks,
     barriers::BarrierReply,
     commands::Parts,
     readers::{BlocksReply, ReaderReply, RowReply},
@@ -17,10 +18,11 @@ use crate::{
     execution::{
         offence::Offence,
         pool::Order,
-        replies::{QueryFn, Reply},
+        replies::{LocalFn, QueryFn, Reply},
         subscriber::Subscriber,
     },
     group::status::{Progress, Status},
+    history::proto::History,
     recovery::proto::Survivor,
 };
 
@@ -35,6 +37,8 @@ pub(crate) enum Request {
     Barrier(BarrierReply),
     Reader { height: u64, reply: ReaderReply },
     Blocks { after: u64, reply: BlocksReply },
+    OldBlocks(OldBlocks),
+    LocalRows(LocalFn),
     Commands { subscriber: Subscriber, reply: oneshot::Sender<Result<u64, SubmitError>> },
     Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
     ProveRow { key: Vec<u8>, reply: RowReply },
@@ -43,7 +47,7 @@ pub(crate) enum Request {
     Handovers(oneshot::Sender<Result<Vec<Handover>, SubmitError>>),
     Status(oneshot::Sender<Status>),
     Progress(oneshot::Sender<Progress>),
-    Health(oneshot::Sender<(Status, Progress, Vec<Concern>)>),
+    Health(oneshot::Sender<(Status, Progress, Vec<Concern>, History)>),
     Reports(oneshot::Sender<Vec<(PublicKey, Report)>>),
     Offences(oneshot::Sender<Vec<Offence>>),
     Admit(AdmitReply),
@@ -63,6 +67,8 @@ impl std::fmt::Debug for Request {
             Self::Barrier(_) => "Barrier",
             Self::Reader { .. } => "Reader",
             Self::Blocks { .. } => "Blocks",
+            Self::OldBlocks(_) => "OldBlocks",
+            Self::LocalRows(_) => "LocalRows",
             Self::Commands { .. } => "Commands",
             Self::Prove { .. } => "Prove",
             Self::ProveRow { .. } => "ProveRow",
@@ -126,6 +132,8 @@ impl Driver {
             Request::Blocks { .. }
                 if self.member.halt().is_some() && self.member.check_state().is_err() => {}
             Request::Blocks { after, reply } => self.readers.want_blocks(after, reply, &self.chain),
+            Request::OldBlocks(request) => self.want_old_blocks(request),
+            Request::LocalRows(run) => self.with_local_rows(run),
             Request::Commands { subscriber, reply } => match self.check_serving() {
                 Err(error) => drop(reply.send(Err(error))),
                 Ok(()) => {
@@ -170,6 +178,25 @@ impl Driver {
             Request::ConfirmTime(reply) => drop(reply.send(self.confirm_time())),
             Request::Shutdown(_) => {}
         }
+    }
+
+    /// Runs a caller's code on the local rows, and writes its changes after those of the blocks.
+    fn with_local_rows(&mut self, run: LocalFn) {
+        if let Err(error) = self.member.check_state() {
+            return drop(run(Err(error)));
+        }
+        let Some((changes, done)) = self.execution.with_local_rows(run) else { return };
+        if changes.is_empty() {
+            return done(Ok(()));
+        }
+        let is_stuck = self.is_behind() || self.store.check_room(1).is_err();
+        if let Some(halt) = self.member.halt() {
+            return done(Err(SubmitError::Halted { halt }));
+        } else if is_stuck {
+            return done(Err(SubmitError::Busy));
+        }
+        self.write();
+        done(self.execution.write_local_rows(changes, &self.store).map_err(SubmitError::Store));
     }
 
     /// Hands out the readers that are due. Ends all waits on a halted member.

@@ -105,6 +105,7 @@ impl Driver {
         self.poll_snapshot();
         self.apply();
         self.prune_backlog();
+        self.fetch_history();
         if !self.is_behind() && self.archive.on_tick(self.chain.height(), &self.peers, &self.config)
         {
             self.ask_for_blocks(To::Everybody);

@@ -8,7 +8,7 @@ use aether_store::{Batch, Position, Store};
 
 use super::{
     BASE, BLOCKS, COMPANIONS, Chain, FOLDER, HALT, HANDOVERS, LOCAL, REJOINED, StoredBlock, TIME,
-    first_tip, remove_rows, row, tip_of,
+    UNKNOWN_ROOT, first_tip, remove_rows, row, tip_of,
 };
 use crate::{
     comparison::proto::Halt,
@@ -115,7 +115,7 @@ impl Chain {
         if let Some((stored, root)) = unwritten {
             return Some((*stored.block.hash(), root.hash()));
         }
-        let written = self.row_at(height).ok()?;
+        let written = self.row_at(height).ok().filter(|written| written.root != UNKNOWN_ROOT)?;
         Some((written.head.header.hash(&self.group), written.root.hash()))
     }
 
