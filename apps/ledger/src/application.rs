@@ -3,7 +3,7 @@
 use aether_ledger_client::Address;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{events::Event, host::Host};
+use crate::{events::Event, host::Host, records::CallEffects};
 
 /// The user-defined logic of a ledger, beyond moving coins.
 ///
@@ -72,10 +72,27 @@ pub trait Application: Send + 'static {
     /// value: it is strict from its first block.
     const STRICT_FROM: Option<u32> = None;
 
+    /// The version from which a ledger of the first edition is in the
+    /// [second](crate::Ledger::is_second_edition), and strict. Name a version that no earlier
+    /// program has, and never change it. A ledger that [`Ledger::found`](crate::Ledger::found)
+    /// begins today needs no value.
+    const SECOND_EDITION_FROM: Option<u32> = None;
+
+    /// Whether fees and stakes are recorded for [statements](crate::tokens::statement).
+    #[doc(hidden)]
+    const KEEPS_STATEMENTS: bool = false;
+
+    /// Returns what a call does if it succeeds, for an application that keeps statements.
+    #[doc(hidden)]
+    fn effects_of(sender: &Address, call: &Self::Call) -> CallEffects {
+        let _ = (sender, call);
+        CallEffects::default()
+    }
+
     /// Returns the version of the rules that introduced a call. Until then it is
     /// [unknown](crate::Refused::Unknown), as it is to earlier programs.
     ///
-    /// Name every new call here. Refusing it in [`execute`](Self::execute) is not the same: its
+    /// Name every new call here, and every call that uses a new field. Refusing it in [`execute`](Self::execute) is not the same: its
     /// work would count, so that programs could disagree on whether a block is full.
     fn introduced_in(&self, call: &Self::Call) -> u32 {
         let _ = call;
@@ -97,8 +114,8 @@ pub trait Application: Send + 'static {
 
     /// Reconstructs a call from the events that its transaction [emitted](Host::emit), or returns
     /// `None` if that is impossible. `emitted` holds the events tagged with the sender's address,
-    /// newest first. If a call can be reconstructed, reusing its request id for a different call is
-    /// [refused](crate::Mempool::submit_once).
+    /// newest first. It is used only to [notice a reused request id](crate::Mempool::submit_once) in
+    /// blocks of the first edition that no member has any more.
     fn recall(sender: &Address, emitted: &[Event]) -> Option<Self::Call> {
         let _ = (sender, emitted);
         None

@@ -98,15 +98,15 @@ pub(crate) fn describe(error: &dyn Error) -> String {
 }
 
 /// Waits until this member has all that any member has shown. One that is cut off can't know, and
-/// passes only if `may_be_stale`.
+/// passes only if `may_be_stale`. Returns whether the member is current.
 pub async fn catch_up<A: Application>(
     group: &Group<Ledger<A>>,
     may_be_stale: bool,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     match group.barrier().await.map(|barrier| barrier.freshness) {
-        Ok(Freshness::Current) => Ok(()),
+        Ok(Freshness::Current) => Ok(true),
         // A halted member still has a status, and its queries fail by themselves.
-        Ok(Freshness::CutOff) | Err(_) if may_be_stale => Ok(()),
+        Ok(Freshness::CutOff) | Err(_) if may_be_stale => Ok(false),
         Ok(stale) => Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, stale)),
         Err(error) => Err(error.into()),
     }
@@ -134,7 +134,7 @@ pub async fn submit<A: Application>(
     let failed = |error: &CallError<A::Error>| Failure::of_call(error, is_request);
     let accepted = match once {
         true => {
-            // Searching a busy account's history is slow, so only its owner may ask for that.
+            // Without old blocks the search is slow, so only the account's owner may ask for it.
             transaction.verify(&mempool.group().id()).map_err(Failure::invalid)?;
             timeout(deadline.max(DEADLINE), mempool.submit_once(transaction)).await
         }
@@ -180,9 +180,16 @@ pub fn parse_row(text: &str) -> Result<Vec<u8>, Failure> {
     key.ok_or_else(|| Failure::invalid("invalid row key: expected at most 1,024 bytes in hex"))
 }
 
-/// Looks up a transaction that is final, or waits at any member.
+/// Looks up a transaction that is final, or waits at any member. Only a member that is current says
+/// that one is unknown or has failed, since whoever hears that may pay again.
 pub async fn find<A: Application>(mempool: &Mempool<A>, id: &str) -> Result<Pending<A>, Failure> {
-    mempool.find(&parse_id(id)?).await?.ok_or_else(|| unknown(id))
+    let parsed = parse_id(id)?;
+    let has_no_bad_news = |found: &Pending<A>| !matches!(found.outcome(), Some(Err(_)));
+    if let Some(found) = mempool.find(&parsed).await?.filter(has_no_bad_news) {
+        return Ok(found);
+    }
+    catch_up(mempool.group(), false).await?;
+    mempool.find(&parsed).await?.ok_or_else(|| unknown(id))
 }
 
 /// Returns the encoding of a transaction that took effect.
@@ -192,7 +199,9 @@ pub async fn signed<A: Application>(
 ) -> Result<Vec<u8>, Failure> {
     let id = parse_id(text)?;
     let receipt = group.query_local(move |ledger, view| ledger.receipt(view, &id)).await?;
-    let height = receipt.ok_or_else(|| unknown(text))?.height;
+    let Some(Receipt { height, .. }) = receipt else {
+        return catch_up(group, false).await.and(Err(unknown(text)));
+    };
     let first = group.status().await?.begins_after + 1;
     if height < first {
         let detail = format!("block {height} not found: this node has the blocks from {first} on");

@@ -79,14 +79,15 @@ pub enum MempoolError {
         /// The transaction that used the id.
         id: TransactionId,
     },
-    /// A transaction with a request id must pay exactly the minimum fee, because the lookup that
-    /// detects retries assumes that fee.
+    /// In the [first edition](crate::Ledger::is_second_edition), a transaction with a request id
+    /// must pay exactly the minimum fee, because lookups without blocks assume that fee.
     #[error("fee too high: a transaction with a request id must pay exactly the minimum fee")]
     Dear,
     /// The mempool cannot determine whether the request id was already used for a different call.
     #[error(
         "cannot check whether the request id is unused, because the account has made too many \
-         calls other than payments: ask a node that has all blocks, or use another account"
+         calls other than payments in blocks that this node can't get: start a node that has all \
+         blocks, or use another account"
     )]
     Unclear,
 }

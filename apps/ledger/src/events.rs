@@ -1,5 +1,7 @@
 //! Events emitted by calls, indexed by tag.
 
+use std::ops::Range;
+
 use aether_consensus::View;
 use aether_core::Hash;
 use aether_ledger_client::TransactionId;
@@ -62,6 +64,12 @@ pub(crate) fn since(view: &View<'_>, tag: &[u8], after: EventPosition, most: usi
     let begin = key(tag, (height, number.saturating_add(1)));
     let rows = view.first(&begin[..]..&key(tag, (u64::MAX, u32::MAX))[..], most);
     rows.into_iter().filter_map(|(key, value)| read(&key, &value)).collect()
+}
+
+/// Returns the events with a tag in a range of blocks, oldest first.
+pub(crate) fn within(view: &View<'_>, tag: &[u8], heights: Range<u64>) -> Vec<Event> {
+    let [start, end] = [heights.start, heights.end].map(|height| key(tag, (height, 0)));
+    view.range(&start[..]..&end[..]).filter_map(|(key, value)| read(&key, &value)).collect()
 }
 
 fn read(key: &[u8], value: &[u8]) -> Option<Event> {

@@ -128,7 +128,7 @@ fn try_setup<A: Application>(
     setup: Setup,
     application: &A,
 ) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>> {
-    let bytes = setup.or_rules(A::RULES).encode();
+    let bytes = setup.or_newest(A::RULES).encode();
     let (config, start) = Start::decode(&bytes)?;
     let mut rows = rows_of(&config, &start);
     let rules = Ledger::<A>::in_force(&rows, 0).rules;
@@ -136,7 +136,7 @@ fn try_setup<A: Application>(
         return Err(format!("the setup names version {rules}, above `Application::RULES`").into());
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs() * 1000;
-    match Ledger::init(application, &config, &mut rows, now) {
+    match Ledger::init(application, &config, &start, &mut rows, now) {
         Some(failure) => Err(failure.into()),
         None => Ok(bytes),
     }

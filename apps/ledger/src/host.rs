@@ -1,15 +1,16 @@
 //! The environment in which an application executes a call.
 
+mod ranges;
 mod reading;
 
-use std::{cell::RefCell, collections::BTreeMap, ops::Range};
+use std::{cell::RefCell, collections::BTreeMap};
 
-use aether_consensus::{KeyValues, ReadRows};
+use aether_consensus::ReadRows;
 use aether_ledger_client::{Account, Address, TransactionId, row_key};
 use serde::Serialize;
 
 use self::reading::Reading;
-use crate::{events::MAX_TAG, params::Params};
+use crate::{events::MAX_TAG, params::Params, records::Movement};
 
 /// The limits of [`State::put`](aether_consensus::State::put), in bytes.
 pub(crate) const MAX_KEY: usize = 1024;
@@ -43,6 +44,8 @@ pub struct Host<'a> {
     events: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether any stake has changed.
     pub(crate) stakes_changed: bool,
+    /// The changes of balances that emit no event.
+    pub(crate) movements: Vec<Movement>,
     /// What has become of the reads of application rows.
     reads: RefCell<BTreeMap<Vec<u8>, Reading>>,
 }
@@ -68,6 +71,8 @@ pub(crate) struct Effects {
     pub(crate) changes: Changes,
     pub(crate) events: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) stakes_changed: bool,
+    /// The time of the block, in the second edition.
+    pub(crate) time: Option<u64>,
 }
 
 impl<'a> Host<'a> {
@@ -86,6 +91,7 @@ impl<'a> Host<'a> {
             params,
             events: Vec::new(),
             stakes_changed: false,
+            movements: Vec::new(),
             reads: RefCell::new(BTreeMap::new()),
         }
     }
@@ -151,6 +157,13 @@ impl<'a> Host<'a> {
         Ok(())
     }
 
+    /// Notes a change of balances for the accounts' statements.
+    pub(crate) fn note(&mut self, movement: Movement) {
+        if movement.amount > 0 {
+            self.movements.push(movement);
+        }
+    }
+
     /// Whether all written rows and events are small enough to be stored.
     pub(crate) fn is_storable(&self) -> bool {
         let fits = |data: &[u8]| size_of::<TransactionId>() + data.len() <= MAX_VALUE;
@@ -158,12 +171,6 @@ impl<'a> Host<'a> {
             && self.changes.iter().all(|(key, value)| {
                 value.as_ref().is_none_or(|value| key.len() <= MAX_KEY && value.len() <= MAX_VALUE)
             })
-    }
-
-    /// Collects all application rows with this key prefix into memory, in ascending order.
-    pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let found = ReadRows::scan(self, &row_key(prefix));
-        found.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect()
     }
 
     /// Sets a row. A key of more than 1,023 bytes, or a value above 256 MiB, refuses the call.
@@ -206,39 +213,10 @@ impl<'a> Host<'a> {
     }
 
     pub(crate) fn finish(self) -> Effects {
-        Effects { changes: self.changes, events: self.events, stakes_changed: self.stakes_changed }
+        let time = self.params.is_second_edition.then_some(self.block.time);
+        let Self { changes, events, stakes_changed, .. } = self;
+        Effects { changes, events, stakes_changed, time }
     }
-}
-
-impl ReadRows for Host<'_> {
-    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.row(key)
-    }
-
-    fn range(&self, range: Range<&[u8]>) -> KeyValues<'_> {
-        let changes = self.changes.range(range.start.to_vec()..);
-        let changes = changes.take_while(|(key, _)| key[..] < *range.end);
-        Box::new(overlay(self.rows.range(range.clone()).collect(), changes).into_iter())
-    }
-
-    fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let changes = self.changes.range(prefix.to_vec()..);
-        overlay(self.rows.scan(prefix), changes.take_while(|(key, _)| key.starts_with(prefix)))
-    }
-}
-
-/// Applies changes to rows.
-fn overlay<'a>(
-    mut rows: BTreeMap<Vec<u8>, Vec<u8>>,
-    changes: impl Iterator<Item = (&'a Vec<u8>, &'a Option<Vec<u8>>)>,
-) -> BTreeMap<Vec<u8>, Vec<u8>> {
-    for (key, value) in changes {
-        match value {
-            Some(value) => rows.insert(key.clone(), value.clone()),
-            None => rows.remove(key),
-        };
-    }
-    rows
 }
 
 impl std::fmt::Debug for Host<'_> {

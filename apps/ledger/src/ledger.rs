@@ -4,13 +4,14 @@ pub(crate) mod blocks;
 pub(crate) mod calls;
 pub(crate) mod elections;
 mod execution;
+pub(crate) mod index;
 mod machine;
 mod migrations;
-pub(crate) mod request_index;
 mod rule_votes;
+pub(crate) mod stake_changes;
 
 use std::{
-    cell::{Cell, OnceCell, RefCell},
+    cell::{Cell, OnceCell},
     collections::BTreeSet,
 };
 
@@ -25,7 +26,7 @@ use serde::de::DeserializeOwned;
 use self::{
     blocks::{HookFailure, Rows},
     elections::Tally,
-    request_index::RequestIndex,
+    index::Indexing,
     rule_votes::RuleVotes,
 };
 pub(crate) use crate::application::Application;
@@ -58,6 +59,10 @@ const MAX_REASONS: usize = 4096;
 /// | `r` and a transaction id | yes | its [`Receipt`] |
 /// | `f` and a transaction id | yes | the block that [refused](refusal_row) and charged it |
 /// | `e`, a tag and a position | no | an [`Event`] |
+/// | `q`, an address and a request id | no | the transaction that has used the id |
+/// | `c`, an address and a place | no | a line of a [statement](crate::tokens::statement) |
+/// | `E` | no | the first block of the [second edition](Self::is_second_edition) |
+/// | `V` | no | the time at which the stakes last changed the validators |
 /// | `u` | no | the most recently scheduled [upgrade](Upgrade), and whether it began strict |
 /// | `U` and a version | no | nothing: a strict ledger has had these rules |
 /// | `v` | no | the validators [elected](crate::tell_ballots), and since when |
@@ -79,11 +84,11 @@ pub struct Ledger<A> {
     /// The votes received so far in the election of the next validator set.
     pub(crate) tally: Tally,
     rule_votes: RuleVotes,
-    /// The index of the request ids that accounts have used.
-    pub(crate) requests: RefCell<RequestIndex>,
-    /// The latest block's time, used to check transactions before they are proposed. Execution uses
-    /// the time of the block being executed.
+    indexing: Indexing,
+    /// The latest block's time, and the time that the next would get. The later of the two is used
+    /// to check transactions before they are proposed. Execution uses the time of its block.
     time: Cell<u64>,
+    pub(crate) clock: Cell<u64>,
     /// The latest block's rules, for quotes. Execution reads them from the rows.
     latest_rules: Cell<u32>,
     /// Why recent calls were refused. Rows don't say, or rewording an error would fork the ledger.
@@ -114,9 +119,10 @@ impl<A: Application> Ledger<A> {
             signatures: SignatureCache::default(),
             tally: Tally::default(),
             rule_votes: RuleVotes::default(),
-            requests: RefCell::default(),
+            indexing: Indexing::default(),
             reasons: Cache::new(MAX_REASONS),
             time: Cell::new(genesis.time),
+            clock: Cell::new(0),
             latest_rules: Cell::new(Self::in_force(&rows, 0).rules),
         })
     }
@@ -132,8 +138,9 @@ impl<A: Application> Ledger<A> {
     }
 
     /// Returns the parameters of a hook. A call has its own `is_dry_run` and `is_strict`.
-    const fn params(config: &GenesisConfig) -> Params {
+    fn params(config: &GenesisConfig, start: &Start, rules: u32) -> Params {
         Params {
+            is_second_edition: Self::is_second_edition_under(start, rules),
             staking: config.staking,
             governor: config.governor,
             unconfirmed_rules: A::UNCONFIRMED_RULES,
@@ -151,11 +158,31 @@ impl<A: Application> Ledger<A> {
     }
 
     fn next_block(&self, view: &View<'_>) -> BlockInfo {
-        BlockInfo { height: view.height() + 1, time: self.time.get() }
+        BlockInfo { height: view.height() + 1, time: self.time.get().max(self.clock.get()) }
     }
 
     fn is_strict_under(in_force: InForce) -> bool {
-        in_force.began_strict || A::STRICT_FROM.is_some_and(|first| in_force.rules >= first)
+        let mut firsts = A::STRICT_FROM.into_iter().chain(A::SECOND_EDITION_FROM);
+        in_force.began_strict || firsts.any(|first| in_force.rules >= first)
+    }
+
+    fn is_second_edition_under(start: &Start, rules: u32) -> bool {
+        matches!(start, Start::Strict { is_second_edition: true, .. })
+            || A::SECOND_EDITION_FROM.is_some_and(|first| rules >= first)
+    }
+
+    /// Whether the next block follows the second edition of this library's own rules:
+    ///
+    /// - Request ids are in the state, so every member knows them without any old block.
+    /// - A call with a field that the application doesn't know is refused.
+    /// - Slashing takes its share of any stake, validators can vote to expel a staked one, a stake
+    ///   that is unbonding can be staked again, and changes of the validators
+    ///   [take turns](Refused::Changing).
+    ///
+    /// [`found`](Self::found) begins a ledger in this edition. Any other reaches it with
+    /// [`SECOND_EDITION_FROM`](Application::SECOND_EDITION_FROM).
+    pub fn is_second_edition(&self, view: &View<'_>) -> bool {
+        Self::is_second_edition_under(&self.start, self.next_in_force(view).rules)
     }
 
     /// Whether the next block is strict: a call that it refuses pays its fee, uses its nonce and

@@ -74,6 +74,7 @@
 //! | `signatures` | the cache of verified signatures, and the task that batches verification |
 //! | `block` | the transactions of a block |
 //! | `events` | events, indexed by tag |
+//! | `records` | the rows that record request ids, fees and stakes |
 //! | `refused` | reasons for refusing a transaction |
 //! | `error` | errors of submitting a call |
 //! | `params` | the genesis parameters that call execution depends on |
@@ -82,7 +83,8 @@
 //! | `upgrades` | scheduled changes of the rules |
 //! | `genesis` | the initial state |
 //! | `application` | the logic that a user gives to a ledger |
-//! | `ledger` | the state machine, the validators' votes, the index of request ids |
+//! | `ledger` | the state machine, the validators' votes, the index of old blocks |
+//! | `reading` | reading without making a block |
 //! | `founding` | founding, joining and reopening a ledger |
 //! | `mempool` | pending transactions, ordered by fee |
 //! | `once` | idempotent requests |
@@ -110,6 +112,8 @@ mod ledger;
 mod mempool;
 mod once;
 mod params;
+mod reading;
+mod records;
 mod refused;
 mod sandbox;
 mod signatures;

@@ -17,7 +17,8 @@ use tracing::Instrument as _;
 use self::{peers::Peers, queue::Verified, task::MempoolTask};
 use crate::{
     error::{CallError, MempoolError},
-    ledger::{Application, Ledger},
+    ledger::{Application, Ledger, index},
+    reading::{set_clock, until_current},
     refused::Refused,
     signatures::{SignatureCache, VerifyRequest},
 };
@@ -180,6 +181,7 @@ impl<A: Application> Mempool<A> {
         };
         let running = async move {
             tokio::select! {
+                () = index::maintain(&peers.group) => {}
                 () = driver.run(receiver, height) => {}
                 () = async { task.run(&peers).await; pending().await } => {}
             }
@@ -233,11 +235,20 @@ impl<A: Application> Mempool<A> {
             (next, outcome)
         };
         let mut known = self.group.query_local(ask.clone()).await?;
-        if let (Err(Refused::Early { .. } | Refused::Poor { .. } | Refused::Application(_)), None) =
-            &known
+        if let (
+            Err(
+                Refused::Early { .. }
+                | Refused::Poor { .. }
+                | Refused::Application(_)
+                | Refused::Failed,
+            ),
+            None,
+        ) = &known
         {
-            // Blocks that this member has not received yet may make the transaction valid.
-            known = self.group.query(ask).await?;
+            // Blocks that this member lacks, or the time since the last, may make it valid.
+            until_current(&self.group).await?;
+            set_clock(&self.group).await?;
+            known = self.group.query_local(ask).await?;
         }
         let next = match known {
             (_, Some(outcome)) => return Ok(Pending::resolved(id, Ok(outcome?))),

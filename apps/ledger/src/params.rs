@@ -26,4 +26,6 @@ pub(crate) struct Params {
     pub(crate) is_dry_run: bool,
     /// Whether the ledger is [strict](crate::Ledger::is_strict).
     pub(crate) is_strict: bool,
+    /// Whether the ledger is in its [second edition](crate::Ledger::is_second_edition).
+    pub(crate) is_second_edition: bool,
 }

@@ -55,7 +55,10 @@ pub enum Refused<E> {
         fee: u64,
     },
     /// The application does not recognize the call.
-    #[error("unknown call: the application failed to decode it, or its rules have not begun")]
+    #[error(
+        "unknown call: the application failed to decode it or one of its fields, or its rules \
+         have not begun"
+    )]
     Unknown,
     /// The block has reached its work limit.
     #[error("the block is full: submit the transaction again")]
@@ -68,10 +71,11 @@ pub enum Refused<E> {
     /// The transaction's ballots are invalid.
     #[error(transparent)]
     Ballot(#[from] BallotError),
-    /// The transaction carries ballots, but this ledger chooses validators by stake.
+    /// The transaction carries ballots, but this ledger chooses validators by stake. In the
+    /// [second edition](crate::Ledger::is_second_edition), validators can still vote to expel one.
     #[error(
-        "this ledger chooses validators by stake, not by vote: use `aether ledger stake` or \
-         `unstake`"
+        "this ledger chooses validators by stake: use `aether ledger stake` or `unstake`; a vote \
+         can only expel one, and in a ledger of the first edition only from version 4 of the rules"
     )]
     Staked,
     /// The application panicked, or wrote a row that is too large to store.
@@ -107,4 +111,8 @@ pub enum Refused<E> {
         /// The reason, and what to do.
         reason: String,
     },
+    /// The call would change the validators, which have just changed. It has paid nothing. Mempools
+    /// and wallets check that a quorum would still be running, and submit it again.
+    #[error("the validators have just changed: submit the transaction again in a few seconds")]
+    Changing,
 }

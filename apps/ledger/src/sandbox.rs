@@ -63,7 +63,7 @@ impl<A: Application> Sandbox<A> {
     /// As [`with`](Self::with).
     pub fn found(application: A, mut setup: Setup) -> Self {
         let validators = seat(1, &mut setup.config);
-        Self::open(application, genesis(validators, setup.or_rules(A::RULES).encode()))
+        Self::open(application, genesis(validators, setup.or_newest(A::RULES).encode()))
     }
 
     fn open(application: A, genesis: Genesis) -> Self {
@@ -89,7 +89,7 @@ impl<A: Application> Sandbox<A> {
         Signers::one(key(number).public()).address()
     }
 
-    /// Returns the account that receives the fees.
+    /// Returns the account that receives the fees, unless the setup names another.
     pub fn proposer(&self) -> Address {
         self.address(u64::MAX)
     }
@@ -166,7 +166,7 @@ impl<A: Application> Sandbox<A> {
 
     /// Slashes a validator as if it had been proved to equivocate.
     pub fn punish(&mut self, offender: &PublicKey) {
-        self.ledger.slash(offender, &mut self.rows, self.moment);
+        self.ledger.slash(offender, 0, &mut self.rows, self.moment);
     }
 
     /// Returns the state of an account.

@@ -3,7 +3,8 @@
 //! Staking coins for a node's key makes that node a validator, weighted by its stake. The coins
 //! stay locked for an unbonding period after the validator leaves, since evidence of its
 //! misbehavior may still surface. A validator that is proved to have equivocated loses part of its
-//! stake, and its vote.
+//! stake, and its vote. In the second edition, the other validators can also vote to expel one,
+//! whose stake then unbonds in full.
 //!
 //! A group halts if its validators are offline, so never stake for a node that isn't running. If a
 //! stranger with many coins could take over the chain, create the chain without staking: coins then
@@ -21,6 +22,7 @@ use crate::{
     date::Date,
     host::{Host, Overdraft},
     params::Staking,
+    records::{Cause, Movement},
 };
 
 /// The maximum number of validators. The largest stakes are chosen.
@@ -96,6 +98,30 @@ pub fn lost_coins() -> Address {
     Address::of_application("lost stakes")
 }
 
+/// Returns the movement of coins between an owner and the account that holds stakes.
+pub(crate) fn staking(
+    cause: Cause,
+    owner: Address,
+    validator: &PublicKey,
+    amount: u64,
+) -> Movement {
+    let held = stake_account();
+    let (from, to) = if cause == Cause::Stake { (owner, held) } else { (held, owner) };
+    Movement { cause, from, to, amount, subject: validator.as_bytes().to_vec() }
+}
+
+/// Returns the movement of slashed coins.
+pub(crate) fn slashing(cause: Cause, offender: &PublicKey, amount: u64) -> Movement {
+    staking(cause, lost_coins(), offender, amount)
+}
+
+/// Returns the slashed share of a stake. The first edition takes nothing of less than 100 coins.
+pub(crate) fn slashed_share(coins: u64, percent: u8, is_second_edition: bool) -> u64 {
+    let percent = u64::from(percent.min(100));
+    let of_rest = if is_second_edition { (coins % 100 * percent).div_ceil(100) } else { 0 };
+    coins / 100 * percent + of_rest
+}
+
 /// An error staking, unstaking or redeeming coins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -160,7 +186,8 @@ impl Host<'_> {
         self.stakes_changed = true;
     }
 
-    /// Adds coins from the sender to a validator's stake.
+    /// Adds coins from the sender to a validator's stake. In the
+    /// [second edition](crate::Ledger::is_second_edition), that also ends its unbonding.
     ///
     /// # Errors
     /// The chain has no staking, the balance is insufficient, the stake is below the minimum, or
@@ -174,7 +201,9 @@ impl Host<'_> {
             Some(Stake { owner, .. }) if owner != sender => {
                 return Err(StakeError::Owner { owner });
             }
-            Some(Stake { until: Some(until), .. }) => return Err(StakeError::Leaving { until }),
+            Some(Stake { until: Some(until), .. }) if !self.params.is_second_edition => {
+                return Err(StakeError::Leaving { until });
+            }
             Some(stake) => stake.coins,
         };
         let all = before.saturating_add(coins);
@@ -183,6 +212,7 @@ impl Host<'_> {
             return Err(StakeError::Few { least });
         }
         self.pay(&sender, &stake_account(), coins)?;
+        self.note(staking(Cause::Stake, sender, validator, coins));
         self.unseat(validator);
         self.set_stake(validator, Some(&Stake { owner: sender, coins: all, until: None }));
         Ok(())
@@ -211,6 +241,7 @@ impl Host<'_> {
             until => return Err(StakeError::Leaving { until: until.unwrap_or(u64::MAX) }),
         }
         self.pay(&stake_account(), &stake.owner, stake.coins)?;
+        self.note(staking(Cause::Redeem, stake.owner, validator, stake.coins));
         self.set_stake(validator, None);
         Ok(())
     }
@@ -265,15 +296,25 @@ impl Host<'_> {
         }
     }
 
+    /// Removes a validator that the others have voted out.
+    pub(crate) fn expel(&mut self, validator: &PublicKey) {
+        self.unseat(validator);
+        if let Some(stake) = self.stake_of(validator).filter(|stake| stake.until.is_none()) {
+            // No vote removes the last validator.
+            let _ = self.start_unbonding(validator, stake);
+        }
+    }
+
     /// Slashes a validator that equivocated, and removes it unless it is the last one.
     pub(crate) fn slash(&mut self, offender: &PublicKey) {
         self.unseat(offender);
         let (staking, stake) = (self.params.staking, self.stake_of(offender));
         let (Some(staking), Some(mut stake)) = (staking, stake) else { return };
-        let lost = stake.coins / 100 * u64::from(staking.lost.min(100));
+        let lost = slashed_share(stake.coins, staking.lost, self.params.is_second_edition);
         stake.coins -= lost;
         self.pay(&stake_account(), &lost_coins(), lost)
             .expect("the stake account holds all staked coins");
+        self.note(slashing(Cause::Slash, offender, lost));
         if stake.until.is_some() || self.start_unbonding(offender, stake).is_err() {
             self.set_stake(offender, Some(&stake));
         }

@@ -113,7 +113,7 @@ impl Testbed {
         mut setup: Setup,
     ) -> Self {
         let validators = seat(replicas, &mut setup.config);
-        Self::open(make, genesis(validators, setup.or_rules(A::RULES).encode()))
+        Self::open(make, genesis(validators, setup.or_newest(A::RULES).encode()))
     }
 
     /// Founds a ledger as release 0.1.0 did, to test its way to

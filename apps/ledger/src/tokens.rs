@@ -1,7 +1,8 @@
 //! A ready-made application: payments, user-issued tokens, escrow, names and staking.
 //!
 //! Each transfer is [emitted](Host::emit) as a [`TransferEvent`], indexed by the addresses of payer
-//! and payee, so an account's history can be [queried](crate::Ledger::newest).
+//! and payee, so an account's history can be [queried](crate::Ledger::newest). A [`statement`] also
+//! has its fees, its stakes, and the tokens that it has issued or burnt.
 
 mod escrow;
 pub mod lists;
@@ -9,6 +10,7 @@ mod money;
 mod names;
 mod opening;
 mod refusal;
+mod statements;
 
 use aether_ledger_client::{Address, TransactionId};
 use serde::{Deserialize, Serialize};
@@ -19,9 +21,16 @@ pub use self::{
     names::{MAX_NAME, NameRecord},
     opening::{OpenError, open},
     refusal::Refusal,
+    statements::{Change, ChangeKind, Statement, statement},
 };
 use crate::{
-    amount, events::Event, host::Host, ledger::Application, staking::NodeKey, upgrades::Upgrade,
+    amount,
+    events::Event,
+    host::Host,
+    ledger::Application,
+    records::{CallEffects, Cause},
+    staking::{self, NodeKey},
+    upgrades::Upgrade,
 };
 
 /// An operation requested by an account.
@@ -130,8 +139,13 @@ impl Application for Tokens {
     type Error = Refusal;
 
     /// Version 2 refuses payments to unspendable addresses, and escrows whose deadline has passed
-    /// or is more than 100 years away. Version 3 makes a lenient ledger strict.
-    const RULES: u32 = 3;
+    /// or is more than 100 years away. Version 3 makes a lenient ledger strict. Version 4 begins the
+    /// [second edition](crate::Ledger::is_second_edition).
+    const RULES: u32 = 4;
+
+    const SECOND_EDITION_FROM: Option<u32> = Some(4);
+
+    const KEEPS_STATEMENTS: bool = true;
 
     const STRICT_FROM: Option<u32> = Some(3);
 
@@ -146,6 +160,32 @@ impl Application for Tokens {
             Call::Name { .. } => 100,
             _ => 1,
         }
+    }
+
+    fn effects_of(sender: &Address, call: &Call) -> CallEffects {
+        let events = match call {
+            Call::Pay { to, .. } => to.iter().map(|(to, _)| if to == sender { 1 } else { 2 }).sum(),
+            Call::Hold(_) | Call::Settle { .. } => 2,
+            _ => 0,
+        };
+        let movement = match call {
+            Call::Issue { token, amount } | Call::Mint { token, amount } => {
+                Some(money::supply_change(Cause::Issue, *sender, token, *amount))
+            }
+            Call::Burn { token, amount } => {
+                Some(money::supply_change(Cause::Burn, *sender, token, *amount))
+            }
+            Call::Stake { validator: NodeKey(key), coins } => {
+                Some(staking::staking(Cause::Stake, *sender, key, *coins))
+            }
+            Call::Redeem { validator: NodeKey(key) } => {
+                Some(staking::staking(Cause::PastRedeem, *sender, key, 0))
+            }
+            _ => None,
+        };
+        let movement = movement.filter(|one| one.amount > 0 || one.cause == Cause::PastRedeem);
+        let changes_stake = matches!(call, Call::Stake { .. } | Call::Unstake { .. });
+        CallEffects { events, movement, changes_stake }
     }
 
     /// Reconstructs payments only.

@@ -6,7 +6,7 @@ use aether_ledger_client::{Address, Receipt, RequestId, Signer, Signers, Transac
 
 use crate::{
     error::CallError,
-    ledger::{Application, Ledger},
+    ledger::{Application, Ledger, stake_changes},
     once::find_receipt,
     refused::Refused,
 };
@@ -76,7 +76,7 @@ impl<A: Application, S: Signer> Wallet<A, S> {
         transaction.request(id);
         let (asked, address) = (transaction.clone(), self.address());
         // Catch up with all final blocks, so that the call isn't refused on stale state.
-        let known = self.group.query(move |ledger, view| {
+        let known = Ledger::query(&self.group, move |ledger, view| {
             (
                 ledger.account(view, &address).nonce,
                 ledger.least_fee_at(view, &asked),
@@ -96,6 +96,11 @@ impl<A: Application, S: Signer> Wallet<A, S> {
             transaction.signatures.clear();
             transaction.sign_by(&chain, &mut self.signer).await?;
             let error = match self.group.submit(&transaction).await {
+                Ok(Applied { reply: Err(Refused::Changing), .. }) if tries.next().is_some() => {
+                    tokio::time::sleep(stake_changes::RETRY).await;
+                    stake_changes::check_quorum(&self.group, &transaction).await?;
+                    continue;
+                }
                 Ok(Applied { reply: Err(error @ Refused::Used { .. }), .. }) => error.into(),
                 Err(error @ SubmitError::Refused { .. }) => error.into(),
                 answer => return Ok(answer?.reply?),
@@ -103,7 +108,7 @@ impl<A: Application, S: Signer> Wallet<A, S> {
             // A transaction that this member refused may still have reached a block. If it hasn't,
             // and another transaction has used its nonce, it can never take effect.
             let sent = transaction.id(&chain);
-            let known = self.group.query(move |ledger, view| {
+            let known = Ledger::query(&self.group, move |ledger, view| {
                 (ledger.outcome(view, &sent), ledger.account(view, &address).nonce)
             });
             let next = match known.await? {

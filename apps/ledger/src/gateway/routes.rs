@@ -187,6 +187,7 @@ async fn rules<A: Application>(asked: Asked<A>) -> Answer {
             "version": version,
             "supported": A::RULES,
             "strict": ledger.is_strict(view),
+            "edition": 1 + u8::from(ledger.is_second_edition(view)),
             "governor": ledger.beginning().governor,
             "upgrade": next.map(|next| json!({ "version": next.rules, "height": next.height })),
         })

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use aether_ledger_client::{Address, Prices, internal::deserialize_bytes};
+use aether_light::Genesis;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{GenesisConfig, GenesisConfigError};
@@ -21,6 +22,8 @@ pub struct Setup {
     pub(crate) config: GenesisConfig,
     rules: Option<u32>,
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    edition: Option<u8>,
+    fee_recipient: Option<Address>,
 }
 
 impl From<GenesisConfig> for Setup {
@@ -54,6 +57,34 @@ impl Setup {
         self
     }
 
+    /// Names the account that receives all fees. By default, a fee goes to the account whose key is
+    /// that of the node which proposed the block. The ledger begins in its
+    /// [second edition](crate::Ledger::is_second_edition).
+    pub const fn fee_recipient(mut self, account: Address) -> Self {
+        self.fee_recipient = Some(account);
+        self
+    }
+
+    /// Returns the [recipient of all fees](Self::fee_recipient), if a genesis names one.
+    pub fn fee_recipient_in(genesis: &Genesis) -> Option<Address> {
+        match Start::decode(&genesis.application) {
+            Ok((_, Start::Strict { fee_recipient, .. })) => fee_recipient,
+            _ => None,
+        }
+    }
+
+    /// Chooses the [edition](crate::Ledger::is_second_edition). Programs that were built with
+    /// release 0.1.1 can join only the first. By default, [`Ledger::found`](crate::Ledger::found)
+    /// takes the second, and [`encode`](Self::encode) the first.
+    ///
+    /// # Panics
+    /// If the edition is neither 1 nor 2.
+    pub const fn edition(mut self, edition: u8) -> Self {
+        assert!(matches!(edition, 1 | 2), "invalid edition: use 1 or 2");
+        self.edition = Some(edition);
+        self
+    }
+
     /// Adds an application row, as [`Host::write`](crate::Host::write) does.
     ///
     /// # Panics
@@ -77,18 +108,30 @@ impl Setup {
         self
     }
 
-    pub(crate) fn or_rules(self, version: u32) -> Self {
-        Self { rules: self.rules.or(Some(version)), ..self }
+    /// Fills in the defaults of a new ledger: this version of the rules, and the second edition.
+    pub(crate) fn or_newest(self, version: u32) -> Self {
+        Self { rules: self.rules.or(Some(version)), edition: self.edition.or(Some(2)), ..self }
     }
 
     /// Encodes the setup for a genesis, with version 1 unless [another](Self::rules) is set.
     /// Release 0.1.0 refuses to open that genesis.
     pub fn encode(&self) -> Vec<u8> {
-        let Self { config, rules, rows } = self.clone();
+        let Self { config, rules, rows, edition, fee_recipient } = self.clone();
         let GenesisConfig { prices, accounts, staking, stakes, governor } = config;
         let rows = rows.into_iter().map(|(key, value)| (Bytes(key), Bytes(value))).collect();
         let rules = rules.or(Some(1));
-        let stored = Stored { prices, accounts, staking, stakes, governor, rules, rows };
+        let edition = (edition == Some(2) || fee_recipient.is_some()).then_some(2);
+        let stored = Stored {
+            prices,
+            accounts,
+            staking,
+            stakes,
+            governor,
+            rules,
+            rows,
+            edition,
+            fee_recipient,
+        };
         let mut bytes = Vec::new();
         ciborium::into_writer(&stored, &mut bytes).expect("writing to a Vec cannot fail");
         bytes
@@ -108,6 +151,11 @@ struct Stored {
     rules: Option<u32>,
     #[serde(default)]
     rows: Vec<(Bytes, Bytes)>,
+    /// Release 0.1.1 refuses a genesis with one of the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    edition: Option<u8>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fee_recipient: Option<Address>,
 }
 
 #[derive(Deserialize)]
@@ -126,6 +174,8 @@ pub(crate) enum Start {
     Strict {
         rules: u32,
         rows: BTreeMap<Vec<u8>, Vec<u8>>,
+        is_second_edition: bool,
+        fee_recipient: Option<Address>,
     },
     /// Nothing: the ledger is strict if its first block is marked.
     ByFirstBlock,
@@ -134,15 +184,27 @@ pub(crate) enum Start {
 
 impl Start {
     pub(crate) fn decode(mut bytes: &[u8]) -> Result<(GenesisConfig, Self), GenesisConfigError> {
-        let Stored { prices, accounts, staking, stakes, governor, rules, rows } =
-            ciborium::from_reader(&mut bytes).map_err(|_| GenesisConfigError::Other)?;
+        let Stored {
+            prices,
+            accounts,
+            staking,
+            stakes,
+            governor,
+            rules,
+            rows,
+            edition,
+            fee_recipient,
+        } = ciborium::from_reader(&mut bytes).map_err(|_| GenesisConfigError::Other)?;
         let staked = stakes.iter().map(|(_, _, coins)| *coins);
         let mut coins = accounts.iter().map(|(_, coins)| *coins).chain(staked);
         coins.try_fold(0, u64::checked_add).ok_or(GenesisConfigError::Coins)?;
         let rows: BTreeMap<_, _> = rows.into_iter().map(|(key, value)| (key.0, value.0)).collect();
         let start = match rules {
+            _ if edition.is_some_and(|edition| edition != 2) => {
+                return Err(GenesisConfigError::Other);
+            }
             Some(rules @ 1..) if rows.keys().all(|key| key.len() < MAX_KEY) => {
-                Self::Strict { rules, rows }
+                Self::Strict { rules, rows, is_second_edition: edition.is_some(), fee_recipient }
             }
             None if rows.is_empty() && bytes == LENIENT => Self::Lenient,
             None if rows.is_empty() => Self::ByFirstBlock,
@@ -162,10 +224,18 @@ mod tests {
         let plain = setup.config.encode();
         let added = b"\x65rules\x02\x64rows\x81\x82\x41k\x41\x07";
         assert_eq!(setup.encode(), [b"\xa7", &plain[1..], added].concat());
+        let strict = |is_second_edition| Start::Strict {
+            rules: 2,
+            rows: setup.rows.clone(),
+            is_second_edition,
+            fee_recipient: None,
+        };
         for (bytes, start, is_read) in [
             (plain, Start::ByFirstBlock, true),
             (setup.config.encode_lenient(), Start::Lenient, true),
-            (setup.encode(), Start::Strict { rules: 2, rows: setup.rows.clone() }, false),
+            (setup.encode(), strict(false), false),
+            (setup.clone().or_newest(3).encode(), strict(true), false),
+            (setup.clone().edition(1).or_newest(3).encode(), strict(false), false),
         ] {
             assert_eq!(Start::decode(&bytes), Ok((setup.config.clone(), start)));
             assert_eq!(ciborium::from_reader::<GenesisConfig, _>(&bytes[..]).is_ok(), is_read);

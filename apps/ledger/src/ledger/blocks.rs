@@ -14,9 +14,11 @@ use crate::{
     events,
     genesis::{GenesisConfig, Start},
     host::{BlockInfo, Caller, Changes, Effects, Host},
+    params::Params,
+    records::{self, Records, Stamp},
     refused::Refused,
     staking::{self, NodeKey, Stake},
-    upgrades,
+    upgrades::{self, InForce},
 };
 
 /// The row key of the latest block's counters.
@@ -31,8 +33,28 @@ pub(crate) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 pub(crate) trait WriteRows: ReadRows {
     fn change(&mut self, changes: Changes);
 
-    /// Makes the validators those that the stakes elect.
-    fn elect_by_stake(&mut self) {}
+    /// Makes the validators those that the stakes elect. In the second edition, the next change
+    /// [waits](Self::must_wait) for some time after `now`.
+    fn elect_by_stake(&mut self, now: Option<u64>) {
+        let _ = now;
+    }
+
+    /// Whether a call would change the validators too soon after the last change.
+    fn must_wait(&self, call: &Host<'_>) -> bool {
+        let _ = call;
+        false
+    }
+
+    /// Keeps a record that isn't agreed on. Only a member does.
+    fn keep_locally(&mut self, key: &[u8], value: Vec<u8>) {
+        let _ = (key, value);
+    }
+
+    fn keep(&mut self, records: Records, is_agreed: bool) {
+        for (key, value) in records {
+            if is_agreed { self.set(&key, value) } else { self.keep_locally(&key, value) }
+        }
+    }
 
     fn set(&mut self, key: &[u8], value: Vec<u8>) {
         self.change(Changes::from([(key.to_vec(), Some(value))]));
@@ -41,7 +63,7 @@ pub(crate) trait WriteRows: ReadRows {
     fn commit(&mut self, effects: Effects) {
         self.change(effects.changes);
         if effects.stakes_changed {
-            self.elect_by_stake();
+            self.elect_by_stake(effects.time);
         }
     }
 }
@@ -89,6 +111,12 @@ impl BlockUsage {
         (self.units + self.refused).checked_add(units).is_some_and(|all| all <= most)
     }
 
+    /// Returns the place of the next transaction's movements.
+    pub(super) const fn stamp(self, id: TransactionId, time: u64) -> Stamp {
+        let Self { height, events, units, refused } = self;
+        Stamp { height, events, order: units + refused, id, number: 0, time }
+    }
+
     fn value(self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(28);
         writer.u64(self.height).u64(self.units).u32(self.events);
@@ -133,7 +161,7 @@ pub(crate) fn rows_of(config: &GenesisConfig, start: &Start) -> Rows {
         ciborium::into_writer(&stake, &mut bytes).expect("writing to a Vec cannot fail");
         rows.insert(Stake::row(key), bytes);
     }
-    if let Start::Strict { rules, rows: own } = start {
+    if let Start::Strict { rules, rows: own, .. } = start {
         rows.set(upgrades::RULES, upgrades::strict_from_start(*rules));
         rows.extend(own.iter().map(|(key, value)| (row_key(key), value.clone())));
     }
@@ -142,7 +170,7 @@ pub(crate) fn rows_of(config: &GenesisConfig, start: &Start) -> Rows {
 
 /// Returns the versions that a ledger has left behind. A lenient one has no record of them, so for
 /// it the last numbers below its version stand in.
-pub(super) fn past_rules(rows: &dyn ReadRows, now: upgrades::InForce) -> BTreeSet<u32> {
+pub(super) fn past_rules(rows: &dyn ReadRows, now: InForce) -> BTreeSet<u32> {
     let keys = rows.scan(PAST_RULES).into_keys();
     let recorded = keys.filter_map(|key| Some(u32::from_be_bytes(*key.last_chunk()?)));
     let guessed = (1..now.rules).rev().take(256).chain([1]).filter(|_| !now.began_strict);
@@ -158,7 +186,8 @@ impl<A: Application> Ledger<A> {
     pub(super) fn initial_state(&self) -> &(Rows, Option<HookFailure>) {
         self.initial_rows.get_or_init(|| {
             let mut rows = rows_of(&self.config, &self.start);
-            let failure = Self::init(&self.application, &self.config, &mut rows, self.founded);
+            let failure =
+                Self::init(&self.application, &self.config, &self.start, &mut rows, self.founded);
             (rows, failure)
         })
     }
@@ -166,11 +195,13 @@ impl<A: Application> Ledger<A> {
     pub(crate) fn init(
         application: &A,
         config: &GenesisConfig,
+        start: &Start,
         rows: &mut impl WriteRows,
         time: u64,
     ) -> Option<HookFailure> {
         let block = BlockInfo { height: 0, time };
-        Self::run_hook("init", config, rows, block, |host| application.init(host))
+        let params = Self::params(config, start, Self::in_force(rows, 0).rules);
+        Self::run_hook("init", params, rows, block, |host| application.init(host))
     }
 
     /// Runs the hooks before a block's transactions. Returns the first failure, which is logged.
@@ -180,9 +211,10 @@ impl<A: Application> Ledger<A> {
         block: BlockInfo,
     ) -> Option<HookFailure> {
         let failure = self.migrate(rows, block);
-        self.latest_rules.set(Self::in_force(rows, block.height).rules);
+        let in_force = Self::in_force(rows, block.height);
+        self.latest_rules.set(in_force.rules);
         let hook = |host: &mut Host<'_>| self.application.begin_block(host);
-        let later = Self::run_hook("begin_block", &self.config, rows, block, hook);
+        let later = Self::run_hook("begin_block", self.params_under(in_force), rows, block, hook);
         failure.or(later)
     }
 
@@ -194,7 +226,7 @@ impl<A: Application> Ledger<A> {
         let in_force = Self::in_force(rows, block.height);
         let from = in_force.follows?;
         let hook = |host: &mut Host<'_>| self.application.migrate(from, host);
-        let failure = Self::run_hook("migrate", &self.config, rows, block, hook);
+        let failure = Self::run_hook("migrate", self.params_under(in_force), rows, block, hook);
         if Self::is_strict_under(in_force) {
             rows.set(&[PAST_RULES, &from.to_be_bytes()].concat(), Vec::new());
         }
@@ -212,17 +244,17 @@ impl<A: Application> Ledger<A> {
             rows.set(WORK, BlockUsage { refused: 0, ..usage }.value());
         }
         let hook = |host: &mut Host<'_>| self.application.end_block(host);
-        Self::run_hook("end_block", &self.config, rows, block, hook)
+        Self::run_hook("end_block", self.params_at(rows, block), rows, block, hook)
     }
 
     fn run_hook(
         hook: &'static str,
-        config: &GenesisConfig,
+        params: Params,
         rows: &mut impl WriteRows,
         block: BlockInfo,
         code: impl FnOnce(&mut Host<'_>) -> Result<(), A::Error>,
     ) -> Option<HookFailure> {
-        let mut host = Host::new(&*rows, Self::params(config), Caller::NOBODY, block);
+        let mut host = Host::new(&*rows, params, Caller::NOBODY, block);
         if let Err(refused) = calls::run(&mut host, code) {
             let reason = match refused {
                 Refused::Failed => None,
@@ -248,11 +280,35 @@ impl<A: Application> Ledger<A> {
         }
     }
 
-    /// Slashes a validator that equivocated.
-    pub(crate) fn slash(&self, offender: &PublicKey, rows: &mut impl WriteRows, block: BlockInfo) {
-        let mut host = Host::new(&*rows, Self::params(&self.config), Caller::NOBODY, block);
+    /// Slashes a validator that equivocated in an epoch.
+    pub(crate) fn slash(
+        &self,
+        offender: &PublicKey,
+        epoch: u64,
+        rows: &mut impl WriteRows,
+        block: BlockInfo,
+    ) {
+        let params = self.params_at(rows, block);
+        let mut host = Host::new(&*rows, params, Caller::NOBODY, block);
         host.slash(offender);
+        let stamp = Stamp::of_slash(block.height, block.time, offender, epoch);
+        let records = Self::take_entries(&mut host, stamp);
         let effects = host.finish();
         rows.commit(effects);
+        rows.keep(records, params.is_second_edition);
+    }
+
+    pub(super) fn params_under(&self, in_force: InForce) -> Params {
+        Self::params(&self.config, &self.start, in_force.rules)
+    }
+
+    pub(super) fn params_at(&self, rows: &dyn ReadRows, block: BlockInfo) -> Params {
+        self.params_under(Self::in_force(rows, block.height))
+    }
+
+    /// Returns the records of a host's movements, if the application keeps statements.
+    pub(super) fn take_entries(host: &mut Host<'_>, stamp: Stamp) -> Records {
+        let movements = std::mem::take(&mut host.movements);
+        if A::KEEPS_STATEMENTS { records::of_movements(stamp, movements) } else { Records::new() }
     }
 }

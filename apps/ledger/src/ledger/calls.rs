@@ -7,9 +7,10 @@ use std::{
 };
 
 use aether_ledger_client::Transaction;
+use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{Application, Ledger};
-use crate::{host::Host, refused::Refused};
+use crate::{host::Host, records::CallEffects, refused::Refused};
 
 /// The number of an error's causes that are tried.
 const MAX_CAUSES: usize = 16;
@@ -29,6 +30,17 @@ pub(super) struct Decoded<C> {
 impl<C> Drop for Decoded<C> {
     fn drop(&mut self) {
         guarded(|| drop(self.call.take()));
+    }
+}
+
+/// A call of which the application has used every field. Its signer may rely on any of them.
+struct Whole<C>(C);
+
+impl<'de, C: Deserialize<'de>> Deserialize<'de> for Whole<C> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut is_whole = true;
+        let call = serde_ignored::deserialize(from, |_| is_whole = false)?;
+        if is_whole { Ok(Self(call)) } else { Err(D::Error::custom("unknown field")) }
     }
 }
 
@@ -61,13 +73,25 @@ impl<A: Application> Ledger<A> {
         rules: u32,
     ) -> Result<Decoded<A::Call>, Refused<A::Error>> {
         let decoded = guarded(|| {
-            let call = ciborium::from_reader(&transaction.call[..]).ok()?;
+            let call = match Self::is_second_edition_under(&self.start, rules) {
+                true => {
+                    ciborium::from_reader(&transaction.call[..]).ok().map(|Whole(call)| call)?
+                }
+                false => ciborium::from_reader(&transaction.call[..]).ok()?,
+            };
             if self.application.introduced_in(&call) > rules {
                 return None;
             }
             Some(Decoded { units: self.application.cost_under(&call, rules), call: Some(call) })
         });
         decoded.ok_or(Refused::Failed)?.ok_or(Refused::Unknown)
+    }
+
+    /// Returns what a transaction's call does if it succeeds, as far as the application tells.
+    pub(crate) fn effects_of(transaction: &Transaction) -> Option<CallEffects> {
+        let call =
+            A::KEEPS_STATEMENTS.then(|| ciborium::from_reader(&transaction.call[..]).ok())??;
+        Some(A::effects_of(&transaction.sender(), &call))
     }
 
     pub(super) fn run_call(

@@ -1,4 +1,4 @@
-//! Validator elections for ledgers without staking.
+//! Validator elections. On a ledger with staking, they can only expel a validator.
 //!
 //! A transaction can carry [`Ballots`](Ballot) instead of a call. Such a transaction pays no fee
 //! and belongs to no account. Each member tallies ballots in memory; the state changes only when a
@@ -24,9 +24,11 @@ use aether_ledger_client::{
 use aether_light::{GroupId, Validators};
 use serde::{Deserialize, Serialize};
 
+use super::{Application, Ledger, blocks::WriteRows as _, machine::block_info, stake_changes};
 use crate::{
-    ledger::{Application, Ledger},
+    host::{Caller, Host},
     refused::Refused,
+    upgrades::InForce,
 };
 
 /// The row key of the latest election result.
@@ -147,19 +149,47 @@ impl<A: Application> Ledger<A> {
         (!is_call).then_some(ballots)
     }
 
-    pub(crate) fn check_ballots(&self, ballots: &[Ballot]) -> Result<(), Refused<A::Error>> {
-        if self.beginning().staking.is_some() {
-            return Err(Refused::Staked);
+    /// Checks that a vote, rather than the stakes, may decide the ballots' motions.
+    fn check_motions(
+        &self,
+        ballots: &[Ballot],
+        in_force: InForce,
+    ) -> Result<(), Refused<A::Error>> {
+        let may_expel = self.params_under(in_force).is_second_edition;
+        let only_expels = ballots.iter().all(|ballot| ballot.motion.comes.is_none());
+        let is_allowed = self.beginning().staking.is_none() || (may_expel && only_expels);
+        if is_allowed { Ok(()) } else { Err(Refused::Staked) }
+    }
+
+    /// Starts to unbond the stake of each validator that a vote has removed from `before`.
+    fn unbond_expelled(&self, context: &Context<'_>, before: &Validators, state: &mut State<'_>) {
+        if self.beginning().staking.is_some() && before != state.validators() {
+            let block = block_info(context);
+            let mut host = Host::new(&*state, self.params_at(state, block), Caller::NOBODY, block);
+            let expelled = before.iter().filter(|old| state.validators().index(&old.key).is_none());
+            expelled.for_each(|old| host.expel(&old.key));
+            let effects = host.finish();
+            state.commit(effects);
+            stake_changes::note_change(state, block.time);
         }
+    }
+
+    pub(crate) fn check_ballots(
+        &self,
+        ballots: &[Ballot],
+        in_force: InForce,
+    ) -> Result<(), Refused<A::Error>> {
+        self.check_motions(ballots, in_force)?;
         Ok(ballots.iter().try_for_each(|ballot| ballot.verify(&self.chain))?)
     }
 
     pub(super) fn check_single_ballot(
         &self,
         ballot: Ballot,
+        in_force: InForce,
         is_strict: bool,
     ) -> Result<(), Refused<A::Error>> {
-        self.check_ballots(&[ballot])?;
+        self.check_ballots(&[ballot], in_force)?;
         let reason = "the ledger is lenient: upgrade it to `STRICT_FROM`, or use `tell_ballots`";
         if is_strict { Ok(()) } else { Err(Refused::Vote { reason: reason.to_owned() }) }
     }
@@ -170,9 +200,11 @@ impl<A: Application> Ledger<A> {
         ballot: Ballot,
         state: &mut State<'_>,
     ) -> Result<(), Refused<A::Error>> {
-        let is_strict = Self::is_strict_under(Self::in_force(state, context.height));
-        self.check_single_ballot(ballot, is_strict)?;
+        let in_force = Self::in_force(state, context.height);
+        self.check_single_ballot(ballot, in_force, Self::is_strict_under(in_force))?;
+        let before = state.validators().clone();
         Self::count_ballot(self.chain, context, &ballot.encode(), state)?;
+        self.unbond_expelled(context, &before, state);
         let stored = stored_election(state.get(ELECTION));
         match &mut *self.tally.borrow_mut() {
             Some((_, noted)) if stored.is_decided(context.epoch) => *noted = stored,
@@ -192,9 +224,7 @@ impl<A: Application> Ledger<A> {
         (transaction, ballots): (&Transaction, &[Ballot]),
         state: &mut State<'_>,
     ) -> Result<Receipt, Refused<A::Error>> {
-        if self.beginning().staking.is_some() {
-            return Err(Refused::Staked);
-        }
+        self.check_motions(ballots, Self::in_force(state, context.height))?;
         let (epoch, validators) = (context.epoch, state.validators().clone());
         let (before, now) = (stored_election(state.get(ELECTION)), (epoch, &validators));
         let mut election = before.clone();
@@ -205,6 +235,7 @@ impl<A: Application> Ledger<A> {
                 state.put(ELECTION, election.encode());
                 state.put(&Receipt::row(&receipt.id), receipt.value());
                 state.set_validators(next);
+                self.unbond_expelled(context, &validators, state);
                 *self.tally.borrow_mut() = Some((epoch, election));
                 return Ok(receipt);
             }

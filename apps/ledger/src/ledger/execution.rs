@@ -19,6 +19,7 @@ use crate::{
     genesis::Start,
     host::{BlockInfo, Caller, Host},
     params::Params,
+    records::{self, Movement},
     refused::Refused,
     upgrades::InForce,
 };
@@ -48,19 +49,20 @@ impl<A: Application> Ledger<A> {
         let units = call.as_ref().map_or(0, |call| call.units);
         let mut usage = BlockUsage::of(rows, block.height);
         let fits = usage.has_room(units, self.config.prices.most_work);
-        let params = Params { is_strict, ..Self::params(&self.config) };
+        let params = Params { is_strict, ..self.params_under(in_force) };
+        let payee = match &self.start {
+            Start::Strict { fee_recipient: Some(recipient), .. } => recipient,
+            _ => proposer,
+        };
+        let stamp = usage.stamp(caller.id, block.time);
         let charged = || {
-            charge::<A::Error>(
-                Host::new(&*rows, params, caller, block),
-                transaction,
-                fits,
-                proposer,
-            )
+            charge::<A::Error>(Host::new(&*rows, params, caller, block), transaction, fits, payee)
         };
         let mut host = charged()?;
         let receipt = Receipt { id: caller.id, height: block.height, time: block.time };
         let result = call.and_then(|call| self.run_call(call, &mut host)).map(|()| receipt);
         match &result {
+            Ok(_) if host.stakes_changed && rows.must_wait(&host) => return Err(Refused::Changing),
             Ok(_) => {
                 host.set_row(Receipt::row(&caller.id), Some(receipt.value()));
                 usage.units += units;
@@ -75,8 +77,12 @@ impl<A: Application> Ledger<A> {
             }
             Err(_) => return result,
         }
+        let request = records::of_request(transaction, &caller.sender, &caller.id);
+        let mut records = Self::take_entries(&mut host, stamp);
+        records.extend(request.filter(|_| result.is_ok()));
         let effects = usage.record(&caller.id, host.finish());
         rows.commit(effects);
+        rows.keep(records, params.is_second_edition);
         result
     }
 
@@ -145,7 +151,7 @@ impl<A: Application> Ledger<A> {
         view: &View<'_>,
         transaction: &Transaction,
     ) -> Result<(), Refused<A::Error>> {
-        let caller = self.check_signed(transaction, self.time.get())?;
+        let caller = self.check_signed(transaction, self.next_block(view).time)?;
         self.paid_call(transaction, self.next_in_force(view).rules)?;
         let Account { nonce, coins } = self.account(view, &caller.sender);
         let fee = transaction.fee;
@@ -175,9 +181,9 @@ impl<A: Application> Ledger<A> {
         }
     }
 
-    fn dry_run(&self, in_force: InForce) -> Params {
+    pub(super) fn dry_run(&self, in_force: InForce) -> Params {
         let is_strict = Self::is_strict_under(in_force);
-        Params { is_dry_run: true, is_strict, ..Self::params(&self.config) }
+        Params { is_dry_run: true, is_strict, ..self.params_under(in_force) }
     }
 
     /// Checks a transaction's signatures and its expiry.
@@ -211,7 +217,7 @@ fn charge<'a, E>(
     mut host: Host<'a>,
     transaction: &Transaction,
     fits: bool,
-    proposer: &Address,
+    payee: &Address,
 ) -> Result<Host<'a>, Refused<E>> {
     let sender = *host.sender();
     let mut account = host.account(&sender);
@@ -222,7 +228,8 @@ fn charge<'a, E>(
     account.nonce += 1;
     host.set_account(&sender, account);
     let fee = transaction.fee;
-    host.pay(&sender, proposer, fee).map_err(|poor| Refused::Poor { has: poor.has, fee })?;
+    host.pay(&sender, payee, fee).map_err(|poor| Refused::Poor { has: poor.has, fee })?;
+    host.note(Movement::fee(sender, *payee, fee));
     Ok(host)
 }
 

@@ -10,10 +10,14 @@ use aether_ledger_client::{
 };
 use aether_light::Evidence;
 
-use super::{Application, Ledger, blocks::WriteRows, elections::single_ballot, rule_votes::Votes};
+use super::{
+    Application, Ledger, blocks::WriteRows, elections::single_ballot, rule_votes::Votes,
+    stake_changes,
+};
 use crate::{
     genesis::Start,
     host::{BlockInfo, Caller, Changes, Host},
+    records,
     refused::Refused,
     staking, upgrades,
 };
@@ -26,9 +30,9 @@ impl<A: Application> StateMachine for Ledger<A> {
     /// Callers that bypass the mempool get the application's result once the transaction is final.
     fn check(&self, transaction: &Transaction, state: &View<'_>) -> Result<(), String> {
         let checked = if let Some(ballots) = self.ballots(transaction) {
-            self.check_ballots(&ballots)
+            self.check_ballots(&ballots, self.next_in_force(state))
         } else if let Some(ballot) = single_ballot(transaction) {
-            self.check_single_ballot(ballot, self.is_strict(state))
+            self.check_single_ballot(ballot, self.next_in_force(state), self.is_strict(state))
         } else if let Some(votes) = Votes::of(transaction) {
             self.check_rule_votes(&votes, state)
         } else {
@@ -109,7 +113,6 @@ impl<A: Application> StateMachine for Ledger<A> {
 
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
         self.time.set(context.time);
-        self.requests.borrow_mut().begin_block(context.height);
         if context.height == 1 {
             for (key, value) in self.genesis_rows() {
                 state.put(key, value.clone());
@@ -122,6 +125,12 @@ impl<A: Application> StateMachine for Ledger<A> {
             }
         }
         self.begin_block(state, block_info(context));
+        if !Self::is_second_edition_under(&self.start, self.latest_rules.get()) {
+            records::note_covered(&mut state.local(), context.height, context.time);
+        } else if let Some((key, value)) = records::note_agreed(state, context.height, context.time)
+        {
+            state.put(key, value);
+        }
     }
 
     fn end(&self, context: &Context<'_>, state: &mut State<'_>) {
@@ -143,16 +152,14 @@ impl<A: Application> StateMachine for Ledger<A> {
             self.count_rule_votes(context.height, &votes, state)?;
         } else {
             let proposer = Signers::one(*context.proposer).address();
-            let receipt = self.execute(&transaction, state, block_info(context), &proposer)?;
-            self.requests.borrow_mut().add(&transaction, receipt.id);
-            return Ok(receipt);
+            return self.execute(&transaction, state, block_info(context), &proposer);
         }
         // A vote belongs to no account, so its receipt isn't stored.
         Ok(Receipt { id: transaction.id(&self.chain), height: context.height, time: context.time })
     }
 
     fn recovered(&self, context: &Context<'_>, state: &mut State<'_>) {
-        let params = Self::params(&self.config);
+        let params = self.params_at(state, block_info(context));
         let mut host = Host::new(&*state, params, Caller::NOBODY, block_info(context));
         host.reseat(state.validators());
         let changes = host.finish().changes;
@@ -163,10 +170,10 @@ impl<A: Application> StateMachine for Ledger<A> {
         &self,
         context: &Context<'_>,
         offender: &PublicKey,
-        _: &Evidence,
+        evidence: &Evidence,
         state: &mut State<'_>,
     ) {
-        self.slash(offender, state, block_info(context));
+        self.slash(offender, evidence.epoch(), state, block_info(context));
     }
 }
 
@@ -180,15 +187,31 @@ impl WriteRows for State<'_> {
         }
     }
 
-    fn elect_by_stake(&mut self) {
+    fn set(&mut self, key: &[u8], value: Vec<u8>) {
+        self.put(key, value);
+    }
+
+    fn keep_locally(&mut self, key: &[u8], value: Vec<u8>) {
+        self.local().put(key, value);
+    }
+
+    fn must_wait(&self, call: &Host<'_>) -> bool {
+        stake_changes::is_settling(self, call.block().time)
+            && staking::elect(call).is_some_and(|elected| elected != *self.validators())
+    }
+
+    fn elect_by_stake(&mut self, now: Option<u64>) {
         if let Some(elected) = staking::elect(&*self)
             && elected != *self.validators()
         {
             self.set_validators(elected);
+            if let Some(now) = now {
+                stake_changes::note_change(self, now);
+            }
         }
     }
 }
 
-const fn block_info(context: &Context<'_>) -> BlockInfo {
+pub(super) const fn block_info(context: &Context<'_>) -> BlockInfo {
     BlockInfo { height: context.height, time: context.time }
 }

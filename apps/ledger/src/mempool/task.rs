@@ -15,7 +15,7 @@ use aether_ledger_client::{Address, Receipt, TransactionId};
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, sleep},
 };
 
 use super::{
@@ -24,7 +24,9 @@ use super::{
 };
 use crate::{
     error::{CallError, MempoolError},
-    ledger::{Application, Ledger},
+    genesis::GenesisConfig,
+    ledger::{Application, Ledger, stake_changes},
+    reading::set_clock,
     refused::Refused,
 };
 
@@ -65,6 +67,9 @@ pub(super) struct MempoolTask<A: Application> {
     in_flight: FuturesUnordered<BoxFuture<'static, (Place, GroupResult<A>)>>,
     /// The transactions in flight.
     sent: BTreeMap<Place, Entry>,
+    has_staking: bool,
+    /// The queued transactions that a block has found to change the validators.
+    unchecked: BTreeSet<TransactionId>,
     /// The total size of the transactions in flight.
     bytes: usize,
     /// Whether submission is paused until the next block or tick.
@@ -84,6 +89,8 @@ fn now() -> Instant {
 impl<A: Application> MempoolTask<A> {
     pub(super) fn new(group: Group<Ledger<A>>, bounds: Bounds, sharing: Sharing) -> Self {
         Self {
+            has_staking: GenesisConfig::of(group.genesis()).is_ok_and(|it| it.staking.is_some()),
+            unchecked: BTreeSet::new(),
             group,
             bounds,
             queue: Queue::new(bounds),
@@ -111,19 +118,7 @@ impl<A: Application> MempoolTask<A> {
             while !self.is_paused
                 && let Some(entry) = self.queue.take(MAX_IN_FLIGHT.saturating_sub(self.bytes))
             {
-                self.bytes += entry.len;
-                // Send one at a time. Concurrent sends could reorder an account's transactions, and
-                // would hold channel capacity while they are not polled.
-                let sent = self.group.send(&entry.transaction).await;
-                let place = (entry.sender, entry.transaction.nonce, entry.id);
-                self.sent.insert(place, entry);
-                self.in_flight.push(Box::pin(async move {
-                    let answer = match sent {
-                        Ok(sent) => sent.wait().await,
-                        Err(error) => Err(error),
-                    };
-                    (place, answer)
-                }));
+                self.send(entry).await;
             }
             tokio::select! {
                 request = requests.recv() => match request {
@@ -131,13 +126,46 @@ impl<A: Application> MempoolTask<A> {
                     None => return,
                 },
                 Some((place, reply)) = self.in_flight.next() => self.on_result(place, reply).await,
-                _ = ticks.tick() => self.on_tick(),
+                _ = ticks.tick() => {
+                    self.on_tick();
+                    // A member that has stopped says so to its callers.
+                    let _ = set_clock(&self.group).await;
+                }
                 block = blocks.next() => match block {
                     Some(block) => self.on_block(block.header().time).await,
                     None => return,
                 },
             }
         }
+    }
+
+    /// Submits a transaction to the group, unless it would leave the ledger without a quorum.
+    async fn send(&mut self, entry: Entry) {
+        self.bytes += entry.len;
+        let changes_stake = self.has_staking
+            && Ledger::<A>::effects_of(&entry.transaction).is_some_and(|it| it.changes_stake);
+        let checked = match self.unchecked.remove(&entry.id) || changes_stake {
+            true => stake_changes::check_quorum(&self.group, &entry.transaction).await,
+            false => Ok(()),
+        };
+        // Send one at a time. Concurrent sends could reorder an account's transactions, and
+        // would hold channel capacity while they are not polled.
+        let sent = match checked {
+            Ok(()) => self.group.send(&entry.transaction).await,
+            Err(error) => Err(error),
+        };
+        let place = (entry.sender, entry.transaction.nonce, entry.id);
+        self.sent.insert(place, entry);
+        self.in_flight.push(Box::pin(async move {
+            let answer = match sent {
+                Ok(sent) => sent.wait().await,
+                Err(error) => Err(error),
+            };
+            if let Ok(Applied { reply: Err(Refused::Changing), .. }) = answer {
+                sleep(stake_changes::RETRY).await;
+            }
+            (place, answer)
+        }));
     }
 
     async fn on_request(&mut self, request: Request<A>) {
@@ -281,6 +309,7 @@ impl<A: Application> MempoolTask<A> {
             Err(error) => tracing::debug!(transaction = %id, %error, "transaction failed"),
         }
         self.sharing.forget(id.0.as_bytes());
+        self.unchecked.remove(&id);
         if outcome.is_err() {
             self.sharing.count(Event::Dropped, 1);
         }
@@ -306,6 +335,10 @@ impl<A: Application> MempoolTask<A> {
                 return self.resolve(id, Ok(receipt));
             }
             Ok(Applied { reply: Err(Refused::Early { .. } | Refused::Full), .. }) => {
+                return self.retry(entry);
+            }
+            Ok(Applied { reply: Err(Refused::Changing), .. }) => {
+                self.unchecked.insert(id);
                 return self.retry(entry);
             }
             Err(SubmitError::Busy) => {

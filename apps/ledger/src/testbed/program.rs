@@ -76,7 +76,8 @@ impl<A: Application> Program for Ledger<A> {
             for (key, value) in rows_of(self.beginning(), &self.start) {
                 rows.set(&key, value);
             }
-            let failure = Self::init(&self.application, self.beginning(), &mut rows, time);
+            let failure =
+                Self::init(&self.application, self.beginning(), &self.start, &mut rows, time);
             return Executed { changes: rows.finish().changes, results, failure };
         }
         let at_begin = self.begin_block(&mut rows, block.info);

@@ -39,7 +39,7 @@ impl Escrow {
 }
 
 /// Returns the account that holds escrowed funds.
-fn escrow_account() -> Address {
+pub(super) fn escrow_account() -> Address {
     Address::of_application("escrow")
 }
 

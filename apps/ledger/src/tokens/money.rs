@@ -7,7 +7,10 @@ use aether_ledger_client::{Address, row_key};
 use serde::{Deserialize, Serialize};
 
 use super::{Refusal, TransferEvent};
-use crate::host::Host;
+use crate::{
+    host::Host,
+    records::{Cause, Movement},
+};
 
 /// The maximum number of payees per call.
 pub const MAX_PAYEES: usize = 256;
@@ -161,7 +164,13 @@ pub(super) fn mint(host: &mut Host<'_>, token: Symbol, amount: u64) -> Result<()
     let supply = known.supply.checked_add(amount);
     known.supply = supply.ok_or_else(|| Refusal::Supply { token: token.clone() })?;
     host.write(&Token::row(&token), &known);
+    host.note(supply_change(Cause::Issue, known.issuer, &token, amount));
     credit(host, &token, &known.issuer, amount)
+}
+
+/// Returns the movement by which an account issues or burns tokens.
+pub(super) fn supply_change(cause: Cause, by: Address, token: &Symbol, amount: u64) -> Movement {
+    Movement { cause, from: by, to: by, amount, subject: token.0.as_bytes().to_vec() }
 }
 
 pub(super) fn burn(host: &mut Host<'_>, token: &Symbol, amount: u64) -> Result<(), Refusal> {
@@ -171,6 +180,7 @@ pub(super) fn burn(host: &mut Host<'_>, token: &Symbol, amount: u64) -> Result<(
         return Err(Refusal::Nothing);
     }
     debit(host, token, &sender, amount)?;
+    host.note(supply_change(Cause::Burn, sender, token, amount));
     known.supply -= amount;
     host.write(&Token::row(token), &known);
     Ok(())

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
+mod age;
 mod browser;
 mod bugs;
 mod callbacks;
@@ -16,6 +17,7 @@ mod notary;
 mod once;
 mod refusals;
 mod released;
+mod stake_changes;
 mod staking;
 mod strict;
 mod supply;

@@ -1,6 +1,6 @@
 //! Concurrent and repeated requests.
 
-use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
+use std::time::Duration;
 
 use aether_consensus::{Genesis, Group, Options, Validator, Validators};
 use aether_core::SecretKey;
@@ -163,6 +163,9 @@ async fn a_member_that_caught_up_from_a_snapshot_knows_the_ids_that_it_missed() 
     let again = wallet(&follower).call_once(&id("missed"), &pay(2, 5)).await.unwrap();
     assert_eq!(account(&validator, 2).await.coins, 15);
     assert_eq!(again, paid);
+    // No member has that block, and yet another payment with its id is noticed.
+    let other = wallet(&follower).call_once(&id("missed"), &pay(2, 6)).await.unwrap_err();
+    assert!(matches!(other, CallError::Turned(MempoolError::Other { .. })), "{other:?}");
 }
 
 /// Fills blocks with refused calls until the member has pruned the block at `height`.
@@ -172,38 +175,6 @@ async fn prune_through(group: &Group<Ledger<Tokens>>, height: u64) {
         let error = wallet(group).call(&too_long).await.unwrap_err();
         assert!(matches!(error, CallError::Refused(_)), "{error:?}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lookups_that_time_out_add_up_to_an_answer() {
-    let (_node, group) = open().await;
-    let paid = wallet(&group).call_once(&id("tea"), &pay(2, 5)).await.unwrap();
-    while group.query(|_, view| view.height()).await.unwrap() < 4_000 {}
-    let mempool = Mempool::open(group.clone(), Bounds::default()).await.unwrap();
-    let signers = Signers::one(SecretKey::from_bytes([1; 32]).public());
-    let mut request = Transaction::new(&group.id(), signers, 1, &pay(2, 5)).unwrap();
-    request.request(&id("tea"));
-    request.fee = 1;
-    for _ in 0..100 {
-        // Reading all blocks takes more round trips to the member than this.
-        if let Some(found) = within_polls(12, mempool.find_request(&request)).await {
-            return assert_eq!(found.unwrap(), Some(paid));
-        }
-    }
-    panic!("each lookup began again at the first block");
-}
-
-/// A timeout that doesn't depend on the machine's speed.
-async fn within_polls<T>(mut polls: u32, future: impl Future<Output = T>) -> Option<T> {
-    let mut future = pin!(future);
-    poll_fn(|context| {
-        if polls == 0 {
-            return Poll::Ready(None);
-        }
-        polls -= 1;
-        future.as_mut().poll(context).map(Some)
-    })
-    .await
 }
 
 /// `AETHER_PAYMENTS=100000` sets the number of payments; `--nocapture` shows the lookup time.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aether_core::PublicKey;
 use aether_ledger::{
-    Overdraft, Refused, Sandbox, StakeError, Staking, lost_coins,
+    GenesisConfig, Overdraft, Refused, Sandbox, StakeError, Staking, Testbed, lost_coins,
     tokens::{Call, Refusal, Tokens},
 };
 
@@ -79,6 +79,37 @@ fn a_liar_loses_coins_and_its_vote_and_the_last_validator_stays() {
     chain.pass(Duration::from_millis(RULES.term));
     call(&mut chain, 0, &Call::Redeem { validator: node.into() }).unwrap();
     assert_eq!(chain.account(&chain.address(0)).coins, 950);
+}
+
+/// A chain of the second edition, on which any amount can be staked.
+fn second_edition() -> Sandbox<Tokens> {
+    let accounts = vec![(Testbed::address(0), u64::MAX - 1)];
+    let staking = Some(Staking { least: 1, ..RULES });
+    Sandbox::found(Tokens, GenesisConfig { accounts, staking, ..GenesisConfig::default() }.into())
+}
+
+#[test]
+fn slashing_takes_its_share_of_any_stake() {
+    for coins in (1..=201).chain([u64::MAX - 1]) {
+        let mut chain = second_edition();
+        let node = chain.key(50).public();
+        call(&mut chain, 0, &stake(&node, coins)).unwrap();
+        chain.punish(&node);
+        assert_eq!(chain.account(&lost_coins()).coins, coins.div_ceil(10), "{coins}");
+    }
+}
+
+#[test]
+fn a_stake_that_is_unbonding_can_be_staked_again() {
+    let mut chain = second_edition();
+    let nodes = [u64::MAX, 50].map(|number| chain.key(number).public());
+    call(&mut chain, 0, &stake(&nodes[1], 30)).unwrap();
+    call(&mut chain, 0, &Call::Unstake { validator: nodes[1].into() }).unwrap();
+    call(&mut chain, 0, &stake(&nodes[1], 1)).unwrap();
+    assert_eq!(weights(&chain, &nodes), [1, 31]);
+    chain.pass(Duration::from_millis(RULES.term));
+    let redeem = Call::Redeem { validator: nodes[1].into() };
+    assert!(matches!(call(&mut chain, 0, &redeem), Err(StakeError::Leaving { .. })));
 }
 
 #[test]

@@ -5,7 +5,15 @@ mod options;
 mod retry_after;
 pub mod sse;
 
-use std::{error::Error, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use aether_listener::tls::TlsFileError;
 use aether_tables::exact_json;
@@ -144,6 +152,9 @@ pub(crate) type Query<'a> = &'a [(&'a str, &'a (dyn ToString + Sync))];
 /// A stream of events from a node.
 pub type Events<T> = Pin<Box<dyn Stream<Item = Result<T, ClientError>> + Send>>;
 
+/// The header that is `true` on an answer from a node that reaches no quorum, and so may be old.
+pub const STALE: &str = "aether-stale";
+
 /// A client of one node. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -155,6 +166,8 @@ pub struct Client {
     pub(crate) lookup_timeout: Option<Duration>,
     /// Whether the message broker may answer reads from the node's local, possibly stale replica.
     pub(crate) allows_stale: bool,
+    /// Whether any answer had the header [`STALE`].
+    saw_stale: Arc<AtomicBool>,
 }
 
 impl Client {
@@ -191,7 +204,20 @@ impl Client {
         let http = http.tcp_user_timeout(None::<Duration>);
         let http = http.build().map_err(|_| wrong())?;
         let tls = is_tls.then(|| Arc::new(tls));
-        Ok(Self { base, http, tls, client_id: None, lookup_timeout: None, allows_stale: false })
+        Ok(Self {
+            base,
+            http,
+            tls,
+            client_id: None,
+            lookup_timeout: None,
+            allows_stale: false,
+            saw_stale: Arc::default(),
+        })
+    }
+
+    /// Whether the node has marked any answer to this client, or to a clone, as [`STALE`].
+    pub fn saw_stale_answer(&self) -> bool {
+        self.saw_stale.load(Ordering::Relaxed)
     }
 
     /// Sets the client id, 1 to 255 bytes. Topic subscriptions then exclude messages published on
@@ -285,6 +311,7 @@ impl Client {
             Ok(response) => response,
             Err(source) => return Err(self.send_error(source).await),
         };
+        self.saw_stale.fetch_or(response.headers().contains_key(STALE), Ordering::Relaxed);
         let status = response.status();
         if status.is_success() {
             return Ok(response);

@@ -308,11 +308,11 @@ pub struct LedgerChange {
 pub enum LedgerKind {
     /// A payment.
     Payment,
-    /// A transaction fee, paid to the block's proposer.
+    /// A transaction fee, paid to the block's proposer or to the ledger's recipient of fees.
     Fee,
     /// Funds were placed in escrow, or an escrow ended.
     Escrow,
-    /// Coins were staked for a validator, or redeemed.
+    /// Coins were staked for a validator, redeemed or slashed.
     Stake,
     /// A token's issuer minted tokens.
     Issue,
@@ -332,6 +332,22 @@ impl LedgerKind {
             Self::Burn => "burn",
         }
     }
+}
+
+/// The fees that a validator has collected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LedgerFees {
+    /// The account of the node's key, in which it earns fees.
+    #[schema(value_type = String)]
+    pub from: Address,
+    /// The coins that were paid out, as a string, which no client rounds.
+    pub amount_text: String,
+    /// The payment, unless the fees didn't cover its own.
+    #[schema(value_type = Option<String>)]
+    pub id: Option<TransactionId>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
 }
 
 /// Query parameters of a ledger read.

@@ -37,7 +37,7 @@ pub(crate) use self::{
     entry::GroupEntry,
     recoverable::Recoverable,
     registry::RegistryApplication,
-    releases::outdated_nodes,
+    releases::{outdated_nodes, previous_nodes},
     routes::{archive::octets, found, items::with_deadline, submit_problem},
 };
 pub use self::{health::GROUP, manager::Groups, routes::group_problem};

@@ -4,7 +4,7 @@ mod application;
 pub mod cli;
 pub mod commands;
 pub mod explorer;
-pub mod routes;
+mod routes;
 mod wallet;
 pub mod wallet_page;
 

@@ -195,6 +195,9 @@ impl<'a> Subject<'a> {
             spare: 0,
             has_joined: false,
             may_stop: condition.is_halt(),
+            missing_blocks: 0,
+            is_fetching_blocks: false,
+            has_last_copy: false,
             members: Vec::new(),
             _non_exhaustive: (),
         }

@@ -8,8 +8,8 @@ use reqwest::RequestBuilder;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerContent, LedgerPayment,
-    LedgerPayments, LedgerStatement, LedgerTransaction, Ledgers, NewLedger,
+    Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerContent, LedgerFees,
+    LedgerPayment, LedgerPayments, LedgerStatement, LedgerTransaction, Ledgers, NewLedger,
     lists::{LedgerEscrow, LedgerName, LedgerRules, LedgerToken},
 };
 use crate::{
@@ -32,6 +32,34 @@ impl Client {
         let mut url = self.path(["v1", "ledgers"])?;
         url.set_query(Some("lenient=true"));
         self.json(self.http.post(url).json(new).timeout(TIMEOUT)).await
+    }
+
+    /// Founds a ledger with an edition, or with an account that receives all fees.
+    pub async fn create_ledger_with(
+        &self,
+        new: &NewLedger,
+        edition: Option<u8>,
+        fees_to: Option<Address>,
+    ) -> Result<Group, ClientError> {
+        let mut url = self.path(["v1", "ledgers"])?;
+        let edition = edition.map(|edition| ("edition", edition.to_string()));
+        for (name, value) in
+            edition.into_iter().chain(fees_to.map(|to| ("fees_to", to.to_string())))
+        {
+            url.query_pairs_mut().append_pair(name, &value);
+        }
+        self.json(self.http.post(url).json(new).timeout(TIMEOUT)).await
+    }
+
+    /// Pays the fees that the node has earned as a validator to an account.
+    pub async fn collect_ledger_fees(
+        &self,
+        ledger: &str,
+        to: &Address,
+    ) -> Result<LedgerFees, ClientError> {
+        let mut url = self.path(["v1", "ledgers", ledger, "fees", "collect"])?;
+        url.query_pairs_mut().append_pair("to", &to.to_string());
+        self.json(self.http.post(url).timeout(TIMEOUT)).await
     }
 
     /// Returns a ledger's validators and the parameters for signing its transactions.

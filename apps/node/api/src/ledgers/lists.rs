@@ -21,6 +21,9 @@ pub struct LedgerRules {
     /// Whether a call that a block refuses pays its fee and uses its nonce.
     #[serde(default)]
     pub strict: bool,
+    /// 2 if request ids are in the state, and staked validators can be expelled; otherwise 1.
+    #[serde(default = "first_edition")]
+    pub edition: u8,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),
@@ -99,4 +102,8 @@ pub struct LedgerEscrow {
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),
+}
+
+const fn first_edition() -> u8 {
+    1
 }

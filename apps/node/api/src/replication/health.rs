@@ -33,6 +33,15 @@ pub struct ReplicaHealth {
     pub has_joined: bool,
     /// Whether the service loses neither availability nor data if this node stops now.
     pub may_stop: bool,
+    /// The number of first blocks that this node lacks, although it is to keep all.
+    #[serde(default)]
+    pub missing_blocks: u64,
+    /// Whether another member has the missing blocks, so that this node is fetching them.
+    #[serde(default)]
+    pub is_fetching_blocks: bool,
+    /// Whether this node has old blocks that none of its linked members has.
+    #[serde(default)]
+    pub has_last_copy: bool,
     /// The members of a store or broker, or the nodes of a map.
     pub members: Vec<Replica>,
     #[doc(hidden)]
@@ -142,6 +151,8 @@ pub enum ConcernKind {
     Recovered,
     /// Two voters can't reach each other.
     Cut,
+    /// An archive is still fetching old blocks that only this node has.
+    LastCopy,
     /// A concern of a later release.
     #[serde(other)]
     Unknown,

@@ -214,6 +214,12 @@ impl GroupEntry {
                     removal_commands: application.removal_commands(),
                 })
             }
+            _ if self.health().await.is_some_and(|health| health.history.is_last_copy) => {
+                Err(GroupsError::LastCopy {
+                    name: self.name().to_owned(),
+                    kind: application.kind(),
+                })
+            }
             _ => Ok(()),
         }
     }

@@ -116,7 +116,13 @@ pub fn describe(
         verdict.concerns.push(concern);
     }
     verdict.concerns.extend(health.concerns.iter().map(|found| concerns::explain(subject, *found)));
+    verdict
+        .concerns
+        .extend(health.history.awaited.map(|archive| concerns::last_copy(subject, &archive)));
     ReplicaHealth {
+        missing_blocks: health.history.missing,
+        is_fetching_blocks: health.history.is_fetching,
+        has_last_copy: health.history.is_last_copy,
         spare: health.spare,
         has_joined: health.has_joined,
         may_stop: health.may_stop || verdict.condition.is_halt(),

@@ -171,12 +171,12 @@ pub(super) struct ForceQuery {
     params(
         ("group" = String, Path, description = "The id, or the name if it is unique."),
         ("force" = Option<bool>, Query,
-            description = "Leave even if this node's vote is needed."),
+            description = "Leave even if this node's vote or its old blocks are needed."),
     ),
     responses(
         (status = 204),
         (status = 404, description = "Not found.", body = Problem),
-        (status = 409, description = "The name is ambiguous, or the group needs this node's vote.",
+        (status = 409, description = "The name is ambiguous, or the group needs this node.",
             body = Problem),
         (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
@@ -216,6 +216,7 @@ pub fn group_problem(error: GroupsError) -> Problem {
         | GroupsError::NotRegistry { .. }
         | GroupsError::NotStarted { .. }
         | GroupsError::Needed { .. }
+        | GroupsError::LastCopy { .. }
         | GroupsError::Signed(_) => StatusCode::CONFLICT,
         GroupsError::Recovery(RecoveryError::Validators(_)) => StatusCode::UNPROCESSABLE_ENTITY,
         GroupsError::Recovery(RecoveryError::Open(_)) => StatusCode::INTERNAL_SERVER_ERROR,

@@ -23,7 +23,6 @@ use aether_node_api::{
 };
 use futures::future::{BoxFuture, FutureExt as _};
 
-use super::routes::Redemptions;
 use crate::groups::{Application, BallotResult, GROUP, Member, Recoverable};
 
 pub(super) const LEDGER: Kind =
@@ -53,21 +52,19 @@ impl Application for LedgerApplication {
             let mempool = tokens::open(node, genesis, options, Bounds::default()).await;
             let mempool = mempool.map_err(|error| error_chain(&error))?;
             let key = node.secret_key().clone();
-            let redemptions = Redemptions::default();
-            Ok(Arc::new(LedgerMember { mempool, redemptions, key }) as Arc<dyn Member>)
+            Ok(Arc::new(LedgerMember { mempool, key }) as Arc<dyn Member>)
         }
         .boxed()
     }
 
     fn removal_commands(&self) -> &'static str {
-        "`aether group expel` (`aether ledger unstake` if the ledger uses staking)"
+        "`aether ledger expel` (or `aether ledger unstake`, if the ledger uses staking)"
     }
 }
 
 /// This node's running member of a ledger.
 pub(super) struct LedgerMember {
     pub(super) mempool: Mempool<Tokens>,
-    pub(super) redemptions: Redemptions,
     /// The key that this node votes with.
     key: SecretKey,
 }

@@ -119,6 +119,16 @@ pub struct Init {
     /// [default: if the mesh has such a node]
     #[arg(long)]
     pub(super) lenient: bool,
+    /// 1 lets nodes of release 0.1.1 join; the ledger then reaches 2 with version 4 of the rules
+    /// [default: 2, or 1 if the mesh has such a node]
+    #[arg(long, value_name = "NUMBER", value_parser = typed::number::<u8>)]
+    #[arg(conflicts_with = "lenient")]
+    pub(super) edition: Option<u8>,
+    /// Account that receives all fees: an address or key name [default: each block's validator,
+    /// which runs `collect`]
+    #[arg(long, value_name = "WHO", value_parser = typed::trimmed::<String>)]
+    #[arg(conflicts_with = "lenient")]
+    pub(super) fees_to: Option<String>,
 }
 
 /// Commands of `aether ledger`.
@@ -216,6 +226,14 @@ pub enum LedgerCommand {
         #[command(flatten)]
         voter: ValidatorArgs,
     },
+    /// Pay the fees that this node has earned as a validator to an account
+    Collect {
+        #[command(flatten)]
+        target: GroupArgs,
+        /// The recipient: an address, a key's name, or a name registered on the ledger
+        #[arg(default_value = "main", value_parser = typed::trimmed::<String>)]
+        to: String,
+    },
     /// Give out coins on request, through a web page or an HTTP call; for test ledgers
     Faucet(Faucet),
     /// Show an account's balances
@@ -229,13 +247,13 @@ pub enum LedgerCommand {
         #[arg(long)]
         local: bool,
     },
-    /// List the coin balances of all accounts, from this node's state
+    /// List the coin balances of all accounts
     Accounts(GroupArgs),
-    /// List the registered names, from this node's state
+    /// List the registered names
     Names(GroupArgs),
-    /// List the tokens, from this node's state
+    /// List the tokens
     Tokens(GroupArgs),
-    /// List the unsettled escrows, from this node's state
+    /// List the unsettled escrows
     Escrows(GroupArgs),
     /// Show an account's balance changes, newest first, and its opening balance
     History {

@@ -108,6 +108,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
             let call = |validator| Call::Redeem { validator };
             stake(common, &args, &wallet()?, &voter, call).await
         }
+        LedgerCommand::Collect { target, to } => collect(common, &target, &to).await,
         LedgerCommand::Accounts(target) => accounts::show(common, &target, &wallet()?).await,
         LedgerCommand::Export(target) => export::run(common, &target).await,
         LedgerCommand::Balance { args, who, local } => {
@@ -132,7 +133,18 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
 }
 
 async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()> {
-    let Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor, lenient } = args;
+    let Init {
+        new,
+        fund,
+        accounts_of,
+        fee,
+        fee_per_byte,
+        staking,
+        governor,
+        lenient,
+        edition,
+        fees_to,
+    } = args;
     let node = Connected::new(common, &new.remote)?;
     let mut accounts = match accounts_of {
         Some(other) => accounts::spendable(&node, &other).await?,
@@ -144,6 +156,7 @@ async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()
         *has = has.checked_add(coins).context("initial balance is too large")?;
     }
     let governor = governor.map(|who| wallet.address(&who)).transpose()?;
+    let fees_to = fees_to.map(|who| wallet.address(&who)).transpose()?;
     let mut group = new.group();
     if staking.is_some() {
         group.validators = 1;
@@ -151,7 +164,7 @@ async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()
     let new = NewLedger { group, accounts, fee, fee_per_byte, staking, governor };
     let created = match lenient {
         true => node.client.create_lenient_ledger(&new).await,
-        false => node.client.create_ledger(&new).await,
+        false => node.client.create_ledger_with(&new, edition, fees_to).await,
     };
     let group = node.explain(created)?;
     note_if_lenient(&node, &group.id, &new).await?;
@@ -204,6 +217,19 @@ async fn vote(
     })?)
 }
 
+async fn collect(common: &Common, target: &GroupArgs, to: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let to = lists::resolve(common, target, to, GroupCall::default()).await?;
+    let fees = node.explain(node.client.collect_ledger_fees(&target.group, &to).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&fees)?);
+    }
+    Ok(output::line(&match fees.id {
+        Some(id) => format!("paid {} coins to {to}, by transaction {id}", fees.amount_text),
+        None => format!("no fees to collect: this node's account is {}", fees.from),
+    })?)
+}
+
 async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
     // Nodes of earlier releases don't report the rules, nor do those that are far behind.
@@ -233,6 +259,7 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         ("state", ledger.root),
         ("minimum fee", format!("{fee}, plus {byte} per byte")),
         ("rules", rules.as_ref().map_or("-".to_owned(), describe_rules)),
+        ("edition", rules.as_ref().map_or("-".to_owned(), |rules| rules.edition.to_string())),
         ("refused calls", refused.to_owned()),
         ("validators", validators.join("\n")),
         ("not linked", lost),

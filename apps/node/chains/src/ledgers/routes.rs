@@ -2,9 +2,11 @@
 
 mod blocks;
 mod events;
+mod fees;
+mod founding;
 mod lists;
 mod proofs;
-pub mod redemptions;
+mod reading;
 mod rules;
 mod signing;
 mod staking;
@@ -12,21 +14,17 @@ mod statement;
 
 use std::time::Duration;
 
-use aether_consensus::View;
 use aether_ledger::{
-    Account, Address, Event, GenesisConfig, Ledger as Machine, Mempool, Prices, Receipt, Setup,
-    Staking,
+    Account, Address, Event, GenesisConfig, Mempool, Prices, Receipt,
     endpoint::{self, Failure},
-    tokens::{Refusal, Tokens, TransferEvent, holdings},
+    tokens::{Tokens, TransferEvent, holdings},
 };
-use aether_light::Genesis;
 use aether_mesh::{access::Role, identity::peer_id};
 use aether_node_api::{
     errors::error_chain,
-    groups::Group,
     ledgers::{
         Ledger, LedgerAccount, LedgerPayment, LedgerPayments, LedgerQuery, LedgerStanding,
-        LedgerTransaction, Ledgers, NewLedger, NewStaking,
+        LedgerTransaction, Ledgers,
     },
     problem::Problem,
 };
@@ -40,24 +38,19 @@ use axum::{
     extract::{Path, Query, State},
     http::StatusCode,
 };
-use futures::future::{FutureExt as _, join_all, try_join};
+use futures::future::{FutureExt as _, join_all};
 use serde::Deserialize;
 use utoipa_axum::routes;
 
-pub(super) use self::redemptions::Redemptions;
+use self::reading::{catch_up, current, read_current, read_state};
 use super::{Api, application::LedgerMember, explorer};
-use crate::groups::{
-    GroupEntry, found, group_problem, outdated_nodes, submit_problem, with_deadline,
-};
+use crate::groups::{GroupEntry, group_problem, submit_problem, with_deadline};
 
 /// Default number of payments per page.
 const DEFAULT_PAYMENTS: usize = 50;
 
 /// Maximum number of payments per page.
 const MAX_PAYMENTS: usize = 1000;
-
-/// Maximum unbonding period, in seconds.
-const MAX_TERM: u64 = 10 * 366 * 86_400;
 
 /// How long the list of ledgers waits for them to catch up. The overview waits little longer.
 const LIST_PATIENCE: Duration = Duration::from_secs(2);
@@ -92,69 +85,11 @@ pub(super) fn table() -> Routes {
         .reader(routes!(signing::nonce))
         .with(Role::Reader, Input::LARGE.or_form(), routes!(signing::fee))
         .with(Role::Writer, Input::LARGE.or_form(), routes!(submit))
-        .with(Role::Admin, Input::LARGE, routes!(create))
+        .with(Role::Admin, Input::LARGE, routes!(founding::create))
         .admin(routes!(rules::vote))
+        .admin(routes!(fees::collect))
+        .map(|router| router.layer(axum::middleware::from_fn(reading::mark_stale)))
         .pages("/explorer", explorer::pages())
-}
-
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-struct CreateQuery {
-    /// Lets nodes of release 0.1.0 join. Refused calls are then free until version 3 of the rules.
-    /// By default, this is so if the mesh has such a node.
-    lenient: Option<bool>,
-}
-
-/// Founds a ledger with this node as a validator. Other nodes join with the group's ticket.
-#[utoipa::path(post, path = "/v1/ledgers", params(CreateQuery), request_body = NewLedger, responses(
-    (status = 201, body = Group),
-    (status = 409, description = "The node is in too many groups.", body = Problem),
-    (status = 422, description = "A name or a number is out of bounds.", body = Problem),
-    (status = 507, description = "The change can't be stored.", body = Problem),
-))]
-async fn create(
-    State(api): State<Api>,
-    Query(CreateQuery { lenient }): Query<CreateQuery>,
-    Json(NewLedger { group, accounts, fee, fee_per_byte, staking, governor }): Json<NewLedger>,
-) -> Result<(StatusCode, Json<Group>), Problem> {
-    let wrong =
-        |error: &dyn ToString| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string());
-    let staker = staking.as_ref().map(|staking| staking.founder);
-    let lost = accounts.keys().copied().chain(governor).chain(staker).find(Address::is_lost);
-    if let Some(account) = lost {
-        return Err(wrong(&Refusal::Lost { account }));
-    }
-    let prices = Prices { base: fee, byte: fee_per_byte, ..Prices::default() };
-    let accounts = accounts.into_iter().collect();
-    let mut config = GenesisConfig { prices, accounts, governor, ..GenesisConfig::default() };
-    if let Some(NewStaking { founder, least, term_seconds, lost_percent: lost }) = staking {
-        if group.validators != 1 {
-            return Err(wrong(&"a ledger with staking must start with exactly one validator"));
-        }
-        if term_seconds > MAX_TERM {
-            return Err(wrong(&"staking term too long: `term_seconds` must be at most 10 years"));
-        }
-        let term = term_seconds * 1000;
-        config.staking = Some(Staking { least, term, lost });
-        config.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
-    }
-    let encoded = match lenient {
-        Some(true) => config.encode_lenient(),
-        None if !outdated_nodes(api.node()).await.is_empty() => config.encode_lenient(),
-        _ => Setup::from(config.clone()).encode(),
-    };
-    if encoded.len() > Genesis::MAX_APPLICATION {
-        let count = config.accounts.len();
-        let most = count * Genesis::MAX_APPLICATION / encoded.len();
-        return Err(wrong(&format!(
-            "too many initial accounts: {count}, the limit is about {most}; fund one account and \
-             pay the others from it"
-        )));
-    }
-    // Reject an initial state whose encoding fails to decode.
-    let checked = GenesisConfig::decode(&encoded);
-    checked.map_err(|error| wrong(&error))?;
-    found(&api.groups, &group, encoded, None).await
 }
 
 /// Lists the node's ledgers that have started.
@@ -163,7 +98,9 @@ async fn list(State(api): State<Api>) -> Json<Ledgers> {
     let all = api.groups.list().await;
     // A ledger in which this node is far behind is listed all the same.
     let ledgers = all.iter().filter_map(|joined| mempool_of(joined).ok());
-    let _ = tokio::time::timeout(LIST_PATIENCE, join_all(ledgers.map(catch_up))).await;
+    if tokio::time::timeout(LIST_PATIENCE, join_all(ledgers.map(catch_up))).await.is_err() {
+        reading::note_stale();
+    }
     let known = join_all(all.iter().map(describe)).await;
     Json(Ledgers { ledgers: known.into_iter().filter_map(Result::ok).collect() })
 }
@@ -327,9 +264,9 @@ pub(super) struct SubmitQuery {
 /// any status other than 4xx, resubmit the identical transaction until you learn the outcome.
 ///
 /// With `once`, if the account has already made the request, even with another nonce, the earlier
-/// transaction is returned and nothing is executed. Use the minimum fee, because the search for
-/// earlier requests assumes it, and derive `expires` from the payment's purpose, such as an invoice
-/// number. The request then takes effect once, regardless of who submits it and when.
+/// transaction is returned and nothing is executed. Derive `expires` from the payment's purpose,
+/// such as an invoice number, and use the minimum fee on a ledger of the first edition. The request
+/// then takes effect once, regardless of who submits it and when.
 #[utoipa::path(post, path = "/v1/ledgers/{ledger}/transactions",
     operation_id = "submitLedgerTransaction",
     params(
@@ -383,6 +320,7 @@ async fn submit(
     responses(
         (status = 200, body = LedgerTransaction),
         (status = 404, description = "No such ledger, or unknown transaction.", body = Problem),
+        (status = 503, description = "This node can't tell, since it may be behind.", body = Problem),
     ))]
 async fn transaction(
     State(api): State<Api>,
@@ -409,25 +347,9 @@ fn problem(Failure { status, detail }: Failure) -> Problem {
     Problem::new(status, detail)
 }
 
-/// Waits until this node has all that any node has shown, unless no quorum answers.
-async fn catch_up(mempool: &Mempool<Tokens>) -> Result<(), Problem> {
-    endpoint::catch_up(mempool.group(), true).await.map_err(problem)
-}
-
-/// Finds a ledger, and [catches up](catch_up).
-async fn current(api: &Api, ledger: &str) -> Result<GroupEntry, Problem> {
-    let joined = api.groups.get(ledger).await.map_err(group_problem)?;
-    catch_up(mempool_of(&joined)?).await?;
-    Ok(joined)
-}
-
 /// Returns the mempool of a group, which must be an open ledger.
 fn mempool_of(joined: &GroupEntry) -> Result<&Mempool<Tokens>, Problem> {
-    Ok(&member_of(joined)?.mempool)
-}
-
-fn member_of(joined: &GroupEntry) -> Result<&LedgerMember, Problem> {
-    let Some(member) = joined.downcast().map_err(group_problem)? else {
+    let Some(member) = joined.downcast::<LedgerMember>().map_err(group_problem)? else {
         let detail = format!(
             "{:?} is not a ledger: use the `{}` commands, or create a ledger with \
              `aether ledger init`",
@@ -436,37 +358,11 @@ fn member_of(joined: &GroupEntry) -> Result<&LedgerMember, Problem> {
         );
         return Err(Problem::new(StatusCode::CONFLICT, detail));
     };
-    Ok(member)
+    Ok(&member.mempool)
 }
 
 fn parse_address(text: &str) -> Result<Address, Problem> {
     typed::trim(text).parse().map_err(|error: aether_ledger::AddressError| {
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
     })
-}
-
-/// Reads linearizably, or else `local`ly.
-async fn read_state<T: Send + 'static>(
-    api: &Api,
-    ledger: &str,
-    LedgerQuery { local, deadline_seconds }: LedgerQuery,
-    read: impl FnOnce(&Machine<Tokens>, &View<'_>) -> T + Send + 'static,
-) -> Result<T, Problem> {
-    let joined = api.groups.get(ledger).await.map_err(group_problem)?;
-    let group = mempool_of(&joined)?.group();
-    if !local {
-        // Only the query fails without a quorum, and only the barrier waits for empty blocks.
-        with_deadline(deadline_seconds, try_join(group.query(|_, _| ()), group.barrier())).await?;
-    }
-    group.query_local(read).await.map_err(submit_problem)
-}
-
-/// Reads a [current] ledger.
-async fn read_current<T: Send + 'static>(
-    api: &Api,
-    ledger: &str,
-    read: impl FnOnce(&Machine<Tokens>, &View<'_>) -> T + Send + 'static,
-) -> Result<T, Problem> {
-    let joined = current(api, ledger).await?;
-    mempool_of(&joined)?.group().query_local(read).await.map_err(submit_problem)
 }

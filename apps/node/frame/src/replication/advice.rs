@@ -53,6 +53,7 @@ rows! {
         NO_BLOCKS = "it may be fetching a snapshot; if this lasts, start the members that have \
             the blocks, and compare the copies with `$ recover --dry-run`; if none has them, \
             restore a backup or run `$ recover`";
+        LAST_COPY = "keep this node running, and its disk, until {node} has them";
         NOT_VOTING = "stop no other validator; if this lasts, run `aether doctor` on {node}";
         FAILING_LEADER = "run `aether doctor` on {node}, and check its clock, load and network";
         RESYNC = "to fetch another member's copy instead, run `$ resync` on {node}";

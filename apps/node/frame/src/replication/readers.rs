@@ -4,10 +4,15 @@
 
 use aether_node_api::{
     diagnosis::Finding,
-    replication::{ReplicaCondition, ReplicaHealth, ReplicationKind},
+    replication::{ConcernKind, ReplicaCondition, ReplicaHealth, ReplicationKind},
 };
 
 use crate::findings::{limited, problem};
+
+const LAST_COPY: &str = "this node has old blocks that no linked member has";
+const COPY_BLOCKS: &str =
+    "keep its disk until another member with `groups.archive = true` has fetched them";
+const FIND_BLOCKS: &str = "start or upgrade a member that has them, or restore its backup";
 
 /// Returns why a condition keeps the node from being ready, if it does. The reason has no names,
 /// because the probe is unauthenticated.
@@ -35,12 +40,43 @@ pub fn findings(health: &ReplicaHealth) -> Vec<Finding> {
             ..problem(&about, &format!("{name}: {}", concern.summary), Some(&concern.advice))
         }
     });
-    [vec![own], limited(concerns.collect(), "aether status")].concat()
+    [vec![own], limited(concerns.collect(), "aether status"), of_history(health)].concat()
+}
+
+/// Returns the findings on a member's old blocks.
+fn of_history(health: &ReplicaHealth) -> Vec<Finding> {
+    let ReplicaHealth { kind, name, missing_blocks, .. } = health;
+    let finding = |key, says: &str, advice| Finding {
+        key: Some(format!("{name}: {key}")),
+        ..problem(&kind.to_string(), &format!("{name}: {says}"), advice)
+    };
+    let lacks = format!("this node lacks blocks 1 to {missing_blocks}");
+    let missing = match health.is_fetching_blocks {
+        true => finding("history", &format!("{lacks}, and is fetching them"), None),
+        false => finding(
+            "history",
+            &format!("{lacks}, and reaches no member that has them"),
+            Some(FIND_BLOCKS),
+        ),
+    };
+    let missing = (*missing_blocks > 0).then_some(Finding { hinders: false, ..missing });
+    let last = (health.has_last_copy && !is_awaited(health))
+        .then(|| finding("last copy", LAST_COPY, Some(COPY_BLOCKS)));
+    missing.into_iter().chain(last).collect()
+}
+
+fn is_awaited(health: &ReplicaHealth) -> bool {
+    health.concerns.iter().any(|concern| concern.kind == ConcernKind::LastCopy)
+}
+
+/// Returns why this node must keep its disk, if it has the last copy of old blocks.
+pub fn last_copy(health: &ReplicaHealth) -> Option<String> {
+    health.has_last_copy.then(|| format!("{LAST_COPY}: {COPY_BLOCKS}"))
 }
 
 /// Returns why this node must keep running for now, if it must.
 pub fn need(health: &ReplicaHealth) -> Option<String> {
-    let why = match health.kind.waits_for_founders() {
+    let why = match health.kind.waits_for_founders() && !is_awaited(health) {
         true => "the other connected validators can't go on without this one",
         false => "it can't spare this node",
     };

@@ -101,6 +101,14 @@ impl Connected {
 
     /// Adds advice to the error if the node is unreachable.
     pub fn explain<T>(&self, result: Result<T, ClientError>) -> anyhow::Result<T> {
+        static WARNING: std::sync::Once = std::sync::Once::new();
+        if self.client.saw_stale_answer() {
+            WARNING.call_once(|| {
+                super::output::note(
+                    "this node reaches no quorum, so its answer may be out of date",
+                );
+            });
+        }
         result.map_err(|error| match (&error, &self.locked) {
             (ClientError::Unreachable { .. }, locked) => {
                 let start =

@@ -35,7 +35,13 @@ pub(crate) async fn drain(
         let is_member = all.iter().any(|one| raft_kinds.iter().any(|kind| kind.id == one.kind));
         unchanged::note_if(!is_member, "this node is in no store, sharded map or broker");
     }
-    let mut drain = Draining { node, raft_kinds, leaves: args.leave, maps: BTreeSet::new() };
+    let mut drain = Draining {
+        node,
+        raft_kinds,
+        leaves: args.leave,
+        maps: BTreeSet::new(),
+        last_copies: Vec::new(),
+    };
     let mut awaited = vec!["the node's answer".to_owned()];
     let poll = until_stopped(false, async {
         loop {
@@ -53,6 +59,7 @@ pub(crate) async fn drain(
     let waited = tokio::time::timeout(args.timeout, poll).await;
     let late = || format!("timed out after {:?} waiting for {}", args.timeout, awaited.join("; "));
     waited.map_err(|_| TimedOut(late()))??;
+    drain.last_copies.iter().for_each(|why| output::note(&output::sanitize(why)));
     if args.leave {
         drain.warn_of_seats().await?;
     }
@@ -68,18 +75,23 @@ struct Draining<'a> {
     leaves: bool,
     /// The maps that have agreed to move their shards away.
     maps: BTreeSet<String>,
+    /// Why this node may stop, but must keep its disk.
+    last_copies: Vec<String>,
 }
 
 impl Draining<'_> {
     /// Takes the next steps, and returns what there is to wait for.
     async fn obstacles(&mut self) -> anyhow::Result<Vec<String>> {
         let mut obstacles = Vec::new();
+        self.last_copies.clear();
         for report in &self.reports().await? {
             let why = match self.raft_kinds.iter().find(|kind| kind.id == report.kind) {
                 Some(kind) if self.leaves => self.leave(kind, report).await?,
+                _ if self.leaves => readers::need(report).or_else(|| readers::last_copy(report)),
                 _ => readers::need(report),
             };
             let name = format!("{} {}", report.kind, report.name);
+            self.last_copies.extend(readers::last_copy(report).map(|why| format!("{name}: {why}")));
             obstacles.extend(why.map(|why| output::sanitize(&format!("{name}: {why}"))));
         }
         obstacles.extend(self.of_sites().await?.iter().map(|why| output::sanitize(why)));
@@ -133,6 +145,9 @@ impl Draining<'_> {
             spare: report.spare,
             has_joined: report.has_joined,
             may_stop,
+            missing_blocks: 0,
+            is_fetching_blocks: false,
+            has_last_copy: false,
             members,
             _non_exhaustive: (),
         })

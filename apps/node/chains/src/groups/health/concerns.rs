@@ -71,6 +71,12 @@ pub(super) fn left_behind(subject: Subject<'_>, peer: PeerId) -> ReplicaConcern 
     ReplicaConcern { peer: Some(peer), ..concern(ConcernKind::Differs, None, says, advice) }
 }
 
+/// Describes an archive that is still fetching this node's old blocks.
+pub(super) fn last_copy(subject: Subject<'_>, archive: &PublicKey) -> ReplicaConcern {
+    let says = "is still fetching old blocks that only this node has";
+    subject.concern(ConcernKind::LastCopy, archive, says, advice::LAST_COPY)
+}
+
 fn not_voting(
     subject: Subject<'_>,
     member: &PublicKey,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aether_ledger::{Address, GenesisConfig, Signers};
+use aether_ledger::{Address, GenesisConfig, Setup, Signers};
 use aether_light::Genesis;
 use aether_mesh::identity::public_key;
 use aether_node_api::client::ClientError;
@@ -14,9 +14,8 @@ use crate::groups::cli::GroupArgs;
 const PAGE: u64 = 200;
 
 /// Returns the accounts' balances at genesis.
-async fn opening(node: &Connected, ledger: &str) -> anyhow::Result<BTreeMap<String, u64>> {
-    let genesis = node.explain(node.client.ledger_genesis(ledger).await)?;
-    let begun = GenesisConfig::of(&Genesis::decode(&genesis)?)?;
+fn opening(genesis: &Genesis) -> anyhow::Result<BTreeMap<String, u64>> {
+    let begun = GenesisConfig::of(genesis)?;
     let staked = begun.stakes.iter().map(|(_, _, coins)| *coins);
     let staked = staked.map(|coins| (Address::of_application("stakes"), coins));
     let mut opening = BTreeMap::new();
@@ -32,19 +31,27 @@ pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<(
     let node = Connected::new(common, &target.remote)?;
     let mut full = Vec::new();
     let mut next = None;
+    // An archive may fetch older blocks meanwhile, so the list says where the export begins.
+    let mut oldest = None;
     loop {
         let page = node.explain(node.client.ledger_blocks(&target.group, next, PAGE).await)?;
         full.extend(
             page.blocks.iter().filter(|block| block.transactions > 0).map(|block| block.height),
         );
+        oldest = page.blocks.last().map(|block| block.height).or(oldest);
         next = page.next;
         if next.is_none() {
             break;
         }
     }
-    let status = node.explain(node.client.group_status(&target.group).await)?;
-    let mut opening = match status.agreed.map_or(0, |agreed| agreed.begins_after) {
-        0 => Some(opening(&node, &target.group).await?),
+    let missing = match oldest {
+        Some(height) => height - 1,
+        None => node.explain(node.client.local_ledger(&target.group).await)?.height,
+    };
+    let genesis = Genesis::decode(&node.explain(node.client.ledger_genesis(&target.group).await)?)?;
+    let recipient = Setup::fee_recipient_in(&genesis);
+    let mut opening = match missing {
+        0 => Some(opening(&genesis)?),
         missing => {
             output::note(&format!(
                 "this node lacks blocks 1 to {missing}, so their transactions and the opening \
@@ -71,7 +78,7 @@ pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<(
             line["charged"] = charged.remove(&call.id).into();
             line["block"] = height.into();
             line["time_ms"] = block.block.time_ms.into();
-            line["fee_to"] = serde_json::to_value(proposer)?;
+            line["fee_to"] = serde_json::to_value(recipient.or(proposer))?;
             if let Some(opening) = opening.take() {
                 let text = opening.iter().map(|(account, coins)| (account, coins.to_string()));
                 line["opening_text"] = serde_json::to_value(text.collect::<BTreeMap<_, _>>())?;

@@ -100,6 +100,9 @@ async fn rows(
     who: &Address,
     period: &Period,
 ) -> anyhow::Result<Vec<Row>> {
+    // This makes the node catch up. If it reaches no quorum, the history is shown with a warning.
+    let id = node.explain(node.client.ledger(ledger).await)?.id;
+    let id: Hash = id.parse().context("the node returned an invalid ledger id")?;
     let call = GroupCall { deadline: Duration::from_secs(10), local: true };
     let account = node.explain(node.client.ledger_account(ledger, who, call).await)?;
     let mut balances: Balances =
@@ -151,7 +154,7 @@ async fn rows(
     if times.start > 0 {
         start_time = times.start;
     }
-    rows.extend(opening_rows(node, ledger, who, balances, start_height, start_time).await?);
+    rows.extend(opening_rows(id, who, balances, start_height, start_time));
     if before.is_none() && start_height > 0 && times.start == 0 {
         let remaining = limit.saturating_sub(rows.len());
         rows.extend(older(node, ledger, who, start_height, remaining).await?);
@@ -160,16 +163,13 @@ async fn rows(
 }
 
 /// Returns the rows for the balances before the first displayed change.
-async fn opening_rows(
-    node: &Connected,
-    ledger: &str,
+fn opening_rows(
+    id: Hash,
     who: &Address,
     balances: Balances,
     height: u64,
     time_ms: u64,
-) -> anyhow::Result<Vec<Row>> {
-    let ledger = node.explain(node.client.ledger(ledger).await)?;
-    let id: Hash = ledger.id.parse().context("the node returned an invalid ledger id")?;
+) -> Vec<Row> {
     let had = balances.into_iter().filter(|(_, balance)| *balance != 0);
     let row = |(token, balance)| Row {
         id: TransactionId(id),
@@ -182,10 +182,10 @@ async fn opening_rows(
         token,
         balance: Some(balance),
     };
-    Ok(had.map(row).collect())
+    had.map(row).collect()
 }
 
-/// Returns payments from blocks that the node is missing because it joined late by state sync.
+/// Returns the payments from blocks that are lost.
 async fn older(
     node: &Connected,
     ledger: &str,

@@ -3,10 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_consensus::{
-    GroupId, View,
+    View,
     proto::{block::Block, leaders::Leaders},
 };
-use aether_core::PublicKey;
 use aether_ledger::{
     Ledger as Machine, Mempool, Refused, Transaction, TransactionId, endpoint, tokens::Tokens,
 };
@@ -45,7 +44,8 @@ pub(super) struct BlocksQuery {
     limit: Option<u64>,
 }
 
-/// Lists the final blocks, newest first. A node that joined late doesn't have the early blocks.
+/// Lists the final blocks, newest first. A node that is no archive, or is still fetching the early
+/// blocks, lacks those.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/blocks",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -147,12 +147,7 @@ pub(super) async fn charged(
 }
 
 /// Whether the block at `height` has refused a transaction, and taken its fee.
-pub(super) fn is_charged(
-    ledger: &Machine<Tokens>,
-    view: &View<'_>,
-    id: &TransactionId,
-    height: u64,
-) -> bool {
+fn is_charged(ledger: &Machine<Tokens>, view: &View<'_>, id: &TransactionId, height: u64) -> bool {
     let outcome = ledger.outcome(view, id);
     matches!(outcome, Some(Err(Refused::Charged { height: at, .. })) if at == height)
 }
@@ -196,7 +191,7 @@ pub(super) async fn genesis(
     Ok(octets(genesis.expect("the genesis of a started group is within the size limits")))
 }
 
-pub(super) fn ledger_genesis(joined: &GroupEntry) -> Result<&Genesis, Problem> {
+fn ledger_genesis(joined: &GroupEntry) -> Result<&Genesis, Problem> {
     mempool_of(joined)?;
     Ok(joined.genesis().expect("an open ledger has a genesis"))
 }
@@ -222,7 +217,7 @@ async fn block_at(mempool: &Mempool<Tokens>, height: u64) -> Result<Arc<Block>, 
 }
 
 /// Reads the final blocks with heights in `(after, to]`. Block `to` must be final.
-pub(super) async fn read_blocks(
+async fn read_blocks(
     mempool: &Mempool<Tokens>,
     after: u64,
     to: u64,
@@ -240,18 +235,6 @@ pub(super) async fn read_blocks(
         Ok(found)
     };
     with_deadline(None, reading).await
-}
-
-/// Returns a block's transactions with their ids. A block may repeat one, which took effect only
-/// once.
-pub(super) fn distinct_transactions(
-    chain: GroupId,
-    block: &Block,
-) -> impl Iterator<Item = (TransactionId, Transaction)> {
-    let mut known = BTreeSet::new();
-    let identified = aether_ledger::transactions(block)
-        .map(move |transaction| (transaction.id(&chain), transaction));
-    identified.filter(move |(id, _)| known.insert(*id))
 }
 
 /// The validator set and leader schedule of each epoch.
@@ -284,15 +267,6 @@ impl Epochs {
     fn epoch(&self, epoch: u64) -> &(Validators, Leaders) {
         let known = usize::try_from(epoch).ok().and_then(|epoch| self.0.get(epoch));
         known.expect("epochs were loaded up to the block's epoch")
-    }
-
-    /// Returns the key of a validator, by its index in an epoch.
-    pub(super) fn key(&self, epoch: u64, index: u16) -> PublicKey {
-        self.validators(epoch).get(index).expect("a final block has valid validator indices").key
-    }
-
-    pub(super) fn validators(&self, epoch: u64) -> &Validators {
-        &self.epoch(epoch).0
     }
 
     pub(super) fn describe(&self, block: &Block) -> LedgerBlock {

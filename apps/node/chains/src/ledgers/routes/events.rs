@@ -69,11 +69,9 @@ async fn resume_after(group: &Group<Machine<Tokens>>, headers: &HeaderMap) -> Re
         return Ok(after);
     }
     // Only a quorum can tell that this node isn't merely behind the one that the client used.
-    if !matches!(timeout(CATCH_UP, group.query(|_, _| ())).await, Ok(Ok(()))) {
+    if !matches!(timeout(CATCH_UP, Machine::query(group, |_, _| ())).await, Ok(Ok(()))) {
         return Ok(after);
     }
-    // The read hasn't waited for trailing blocks without transactions.
-    let _ = timeout(CATCH_UP, group.subscribe(after - 1).next()).await;
     let newest = height().await?;
     if after <= newest {
         return Ok(after);

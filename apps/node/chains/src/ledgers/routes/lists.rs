@@ -59,6 +59,7 @@ pub(super) async fn rules(
         LedgerRules {
             version,
             strict: ledger.is_strict(view),
+            edition: 1 + u8::from(ledger.is_second_edition(view)),
             supported: Tokens::RULES,
             governor: ledger.beginning().governor,
             upgrade: pending.map(|next| LedgerUpgrade {

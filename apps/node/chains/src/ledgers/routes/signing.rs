@@ -11,10 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{current, mempool_of, parse_address, problem};
-use crate::{
-    groups::{group_problem, submit_problem},
-    ledgers::Api,
-};
+use crate::{groups::submit_problem, ledgers::Api};
 
 /// The nonce for an account's next transaction.
 #[derive(Serialize, ToSchema)]
@@ -48,7 +45,7 @@ pub(super) async fn nonce(
     Path((ledger, address)): Path<(String, String)>,
 ) -> Result<Json<LedgerNonce>, Problem> {
     let address = parse_address(&address)?;
-    let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
+    let joined = current(&api, &ledger).await?;
     let nonce = mempool_of(&joined)?.next_nonce(&address).await.map_err(submit_problem)?;
     Ok(Json(LedgerNonce { nonce }))
 }
