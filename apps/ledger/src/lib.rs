@@ -46,7 +46,8 @@
 //!
 //! - [`Application`] and [`Host`]: your logic and its execution environment. [`Sandbox`] tests it
 //!   without a node, and [`Testbed`] with faults and a change of program.
-//! - [`Ledger::found`] and [`Setup`]: a new ledger. [`Ledger::join`]: its other members.
+//! - [`Member`] founds a ledger with a [`Setup`], or joins one, and runs it. [`Cluster`] runs
+//!   several members in a test.
 //! - [`tokens`]: a ready-made application with payments and user-issued tokens.
 //! - [`Wallet`]: signs and submits calls with an account's key.
 //! - [`Gateway`] serves a ledger over HTTP, to a [`client`] that needs no node.
@@ -91,13 +92,16 @@
 //! | `wallet` | signing and submitting calls |
 //! | `endpoint` | what the gateway and the routes of the `aether` program share |
 //! | `gateway` | an HTTP server for clients |
+//! | `member` | a running member: its node, group, gateways, votes and backups |
 //! | `sandbox` | a ledger without a node, for tests |
 //! | `testbed` | several replicas without nodes, for tests with faults |
+//! | `cluster` | several members in one process, for tests with real consensus |
 //! | `tokens` | the ready-made application: payments, tokens, escrow, names |
 
 mod amount;
 mod application;
 mod block;
+mod cluster;
 mod date;
 mod earlier;
 #[doc(hidden)]
@@ -109,6 +113,7 @@ mod gateway;
 mod genesis;
 mod host;
 mod ledger;
+mod member;
 mod mempool;
 mod once;
 mod params;
@@ -123,7 +128,7 @@ pub mod tokens;
 mod upgrades;
 mod wallet;
 
-pub use aether_consensus::RowError;
+pub use aether_consensus::{Charter, Restored, RowError};
 pub use aether_ledger_client::{
     self as client, Account, Address, AddressError, CallTooLong, KdfParams, KeyFile, KeyFileError,
     MAX_CALL, NoRequestId, NoSigner, Prices, Receipt, RequestId, SignError, Signer, Signers,
@@ -134,6 +139,7 @@ pub use self::{
     amount::Amount,
     application::Application,
     block::transactions,
+    cluster::Cluster,
     error::{CallError, MempoolError},
     events::{Event, EventPosition, MAX_TAG},
     founding::PendingLedger,
@@ -144,6 +150,7 @@ pub use self::{
         Ledger, MAX_AHEAD,
         elections::{tell_ballots, told_ballots},
     },
+    member::{Member, MemberBuilder, MemberError, PendingMember, restore_backup},
     mempool::{Bounds, Mempool, Pending},
     params::Staking,
     refused::Refused,
