@@ -6,12 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use aether_consensus::{Genesis, Group, Options, Validator, Validators};
 use aether_core::Domain;
-use aether_ledger::{
-    Address, Application, Event, GenesisConfig, Host, Ledger, Overdraft, Signers, Wallet,
-};
-use aether_mesh::{Node, Preset};
+use aether_ledger::{Address, Application, Cluster, Event, Host, Overdraft, Setup, Testbed};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 
@@ -152,27 +148,9 @@ fn close(host: &mut Host<'_>, thing: &str, sale: &Sale) -> Result<(), Refusal> {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let (names, thing) = (["the seller", "Ada", "Bo", "Cy"], "a lighthouse".to_owned());
-    let (mut nodes, mut seeds) = (Vec::new(), Vec::new());
-    for _ in names {
-        let node = Node::builder(Preset::Local).mesh("auction").seeds(seeds.clone()).spawn();
-        nodes.push(node.await?);
-        seeds.extend(nodes[nodes.len() - 1].addresses().await?);
-    }
-    let keys = || nodes.iter().map(|node| node.secret_key().public());
-    let accounts = keys().map(|key| (Signers::one(key).address(), 100)).collect();
-    let genesis = Genesis {
-        mesh: nodes[0].mesh(),
-        name: "auction".to_owned(),
-        time: 0,
-        validators: Validators::new(keys().map(|key| Validator { key, stake: 1 }))?,
-        application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
-    };
-    let mut people = Vec::new();
-    for node in &nodes {
-        let ledger = Ledger::new(Auction, &genesis)?;
-        let group = Group::open(node, &genesis, ledger, Options::default()).await?;
-        people.push(Wallet::new(group, node.secret_key().clone()));
-    }
+    let setup = (0..4).fold(Setup::new(), |setup, user| setup.fund(Testbed::address(user), 100));
+    let cluster = Cluster::start(|| Auction, 4, setup).await?;
+    let mut people = [0, 1, 2, 3].map(|who| cluster.wallet(who, who as u64));
     people[0].call(&Call::Offer { thing: thing.clone() }).await?;
     // One salt per bidder. A real application would generate them at random.
     let bids = [(1, 40, [4; 16]), (2, 70, [7; 16]), (3, 55, [5; 16])];
@@ -196,6 +174,7 @@ async fn main() -> anyhow::Result<()> {
     let Sold { to, price } = sold.context("the auction ended without a sale")?;
     let winner = people.iter().position(|person| Some(person.address()) == to);
     println!("sold to {} for {price}", winner.map_or("nobody", |who| names[who]));
+    cluster.shutdown().await;
     Ok(())
 }
 

@@ -1,8 +1,9 @@
 //! A ledger of titles, in two versions, with its nodes and its users: `cargo run --bin titles`.
 //!
-//! `docs/guides/own-ledger.md` leads through it.
+//! The nodes of version 1 are a program of their own, `titles-node`, in `node_v1.rs`.
+//! `docs/guides/own-ledger.md` leads through both.
 
-mod node;
+mod node_v2;
 #[cfg(test)]
 mod tests;
 mod user;
@@ -18,8 +19,8 @@ use clap::Parser;
 enum Command {
     /// Prints the address of a key file, which is created if it is missing.
     Key { file: PathBuf },
-    /// Runs a member of the ledger, with a gateway.
-    Node(node::Args),
+    /// Runs version 2 on the folder of a `titles-node`, and votes for it.
+    NodeV2 { data: PathBuf, listen: String },
     /// Uses the ledger through gateways.
     User(user::Args),
 }
@@ -28,8 +29,7 @@ enum Command {
 async fn main() -> anyhow::Result<()> {
     match Command::parse() {
         Command::Key { file } => user::print_address(&file),
-        Command::Node(args) if args.v2 => Box::pin(node::run(v2::Titles, args)).await,
-        Command::Node(args) => Box::pin(node::run(v1::Titles, args)).await,
+        Command::NodeV2 { data, listen } => node_v2::run(&data, &listen).await,
         Command::User(args) => user::run(args).await,
     }
 }

@@ -1,8 +1,8 @@
-//! Both versions on four replicas, without nodes.
+//! Both versions on four replicas in memory, and version 1 on four nodes.
 
 use std::time::Duration;
 
-use aether_ledger::{Setup, Testbed, TestbedError};
+use aether_ledger::{Cluster, Setup, Testbed, TestbedError};
 
 use crate::{v1, v2};
 
@@ -38,5 +38,18 @@ fn a_title_of_version_1_ends_under_version_2() -> Result<(), TestbedError> {
     assert_eq!(net.call(BO, &register).unwrap_err().to_string(), "the name is taken");
     net.pass(Duration::from_millis(v2::YEAR))?;
     net.call(BO, &register)?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_that_was_cut_off_learns_of_a_title() -> anyhow::Result<()> {
+    let register = v1::Call::Register { name: "mill".into() };
+    let mut cluster = Cluster::start(|| v1::Titles, 4, Setup::new()).await?;
+    cluster.cut([3]).await?;
+    cluster.wallet(0, ADA).call(&register).await?;
+    cluster.heal().await?;
+    cluster.agree().await?;
+    assert!(cluster.member(3).read::<v1::Title>(&v1::row("mill")).await?.is_some());
+    cluster.shutdown().await;
     Ok(())
 }

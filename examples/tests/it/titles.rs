@@ -46,13 +46,15 @@ fn interrupt(mut node: Person) {
 fn a_ledger_is_founded_used_and_upgraded() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    let [ada, bo] = ["key ada.key", "key bo.key"].map(|line| run(folder, line).unwrap());
-    let start = |number: usize, flags: &str| {
-        Person::starts(titles(folder, &format!("node n{number} 127.0.0.1:0 --local {flags}")))
+    let [_, bo] = ["key ada.key", "key bo.key"].map(|line| run(folder, line).unwrap());
+    let start = |number: usize, ticket: Option<&str>| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_titles-node"));
+        command.current_dir(folder).args([&format!("n{number}"), "127.0.0.1:0"]).args(ticket);
+        Person::starts(command)
     };
-    let mut nodes = vec![start(0, &format!("--fund {ada} --fund {bo}"))];
-    let join = format!("--join {}", printed(&nodes[0], "for validators: "));
-    nodes.extend((1..4).map(|number| start(number, &join)));
+    let mut nodes = vec![start(0, None)];
+    let first_ticket = printed(&nodes[0], "for validators: ");
+    nodes.extend((1..4).map(|number| start(number, Some(&first_ticket))));
     let ticket = printed(&nodes[0], "for users: ");
     let mut urls: Vec<_> = nodes.iter().map(|node| printed(node, "gateway: ")).collect();
     let user = |urls: &[String], line: &str| {
@@ -66,7 +68,8 @@ fn a_ledger_is_founded_used_and_upgraded() {
     for number in 1..4 {
         assert_eq!(user(&urls[number..=number], "show mill").unwrap(), bo);
         interrupt(nodes.remove(number));
-        nodes.insert(number, start(number, &format!("{join} --v2 --vote")));
+        let upgraded = titles(folder, &format!("node-v2 n{number} 127.0.0.1:0"));
+        nodes.insert(number, Person::starts(upgraded));
         urls[number] = printed(&nodes[number], "gateway: ");
     }
     printed(&nodes[3], "version 2 is in force");
@@ -92,4 +95,11 @@ fn the_code_in_the_guide_is_that_of_the_example() {
     for paragraph in code.iter().flat_map(|block| block.split("\n\n")) {
         assert!(source.contains(&words(paragraph)), "not in the example:\n{paragraph}");
     }
+}
+
+#[test]
+fn the_whole_program_of_a_node_is_in_the_guide_and_has_at_most_25_lines() {
+    let (_, program) = include_str!("../../src/titles/node_v1.rs").split_once("\n\n").unwrap();
+    assert!(include_str!("../../../docs/guides/own-ledger.md").contains(program));
+    assert!(program.lines().count() <= 25);
 }
