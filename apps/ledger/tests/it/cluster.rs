@@ -6,7 +6,7 @@ use aether_ledger::{Application, Cluster, Member, MemberError, Setup, Testbed};
 use aether_wait::{soon, until};
 use futures::{
     FutureExt as _,
-    future::{Either, select, try_join3},
+    future::{Either, select, try_join},
 };
 
 use crate::notary::{Call, Notary, config};
@@ -88,9 +88,10 @@ async fn a_follower_is_elected_with_its_consent_and_a_validator_is_expelled() {
     let [first, second, new] = [0, 1, 2].map(|number| cluster.member(number));
     let error = new.elect(new.key()).await.unwrap_err();
     assert!(matches!(error, MemberError::Vote { .. }), "{error}");
-    first.elect(new.key()).await.unwrap();
-    let election =
-        try_join3(first.elect(new.key()), second.elect(new.key()), new.become_validator());
+    for _ in 0..2 {
+        first.elect(new.key()).await.unwrap();
+    }
+    let election = try_join(second.elect(new.key()), new.become_validator());
     soon("the election", election).await.unwrap();
     first.elect(new.key()).await.unwrap();
 
