@@ -117,8 +117,7 @@ impl<A: Application> Member<A> {
 
     /// Decodes an application row, or returns `None` if it is missing.
     ///
-    /// **Consistency.** Linearizable, at the cost of a block. [`Group::barrier`] and
-    /// [`Group::query_local`] are cheaper for frequent reads.
+    /// **Consistency.** Linearizable. It makes no block.
     ///
     /// # Errors
     /// The row is not a `T`, no quorum answered in time, or the member stopped.
@@ -127,7 +126,7 @@ impl<A: Application> Member<A> {
         T: DeserializeOwned + Send + 'static,
     {
         let key = key.to_vec();
-        Ok(self.group().query(move |ledger, view| ledger.row(view, &key)).await??)
+        Ok(Ledger::query(self.group(), move |ledger, view| ledger.row(view, &key)).await??)
     }
 
     /// Returns an account's balance and next nonce.
@@ -137,7 +136,7 @@ impl<A: Application> Member<A> {
     /// # Errors
     /// No quorum answered in time, or the member stopped.
     pub async fn account(&self, address: Address) -> Result<Account, MemberError> {
-        Ok(self.group().query(move |ledger, view| ledger.account(view, &address)).await?)
+        Ok(Ledger::query(self.group(), move |ledger, view| ledger.account(view, &address)).await?)
     }
 
     /// Runs a [`Gateway`] on this address until the member shuts down. Returns the address, with
@@ -174,15 +173,15 @@ impl<A: Application> Member<A> {
         Ok(address)
     }
 
-    /// Writes a backup for [`restore_backup`], while the member runs. It has the node's store, its
-    /// blobs and its membership of a closed mesh, but none of your own files. It also has the
-    /// node's secret key, unencrypted, so only the file's owner may read it.
+    /// Writes a backup for [`restore_backup`], while the member runs. It has the whole data folder,
+    /// and `aether backup verify` reads it too. It has the node's secret key, unencrypted, so only
+    /// the file's owner may read it.
     ///
     /// **Consistency.** The node at one moment, as a crash would have left it. The file appears, or
     /// replaces an older one, only when it is complete and synced.
     ///
     /// # Errors
-    /// The node has no data folder, its data can't be read, or the file can't be written.
+    /// The node has no data folder with its key, its data can't be read, or the file can't be written.
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), MemberError> {
         backup::create(self.node().clone(), file.as_ref()).await
     }

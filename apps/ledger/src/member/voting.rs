@@ -63,7 +63,7 @@ impl<A: Application> Member<A> {
 
     async fn vote_once(&self) -> Result<bool, CallError<A::Error>> {
         // This also catches up, so that a new validator knows of its seat.
-        if self.group().query(|ledger, view| ledger.rules(view).0).await? >= A::RULES {
+        if Ledger::query(self.group(), |ledger, view| ledger.rules(view).0).await? >= A::RULES {
             return Ok(true);
         }
         Ledger::vote_for_rules(self.group(), self.node().secret_key(), A::RULES).await
@@ -89,7 +89,8 @@ impl<A: Application> Member<A> {
     /// this validator's earlier ballot.
     ///
     /// # Errors
-    /// As for [`elect`](Self::elect).
+    /// As for [`elect`](Self::elect), but a staked validator can be expelled in the
+    /// [second edition](Ledger::is_second_edition).
     pub async fn expel(&self, key: PublicKey) -> Result<(), MemberError> {
         self.cast(Motion { leaves: Some(key), comes: None }).await
     }

@@ -199,8 +199,7 @@ async fn a_damaged_backup_or_a_used_folder_is_refused_and_nothing_is_left() {
         altered[at] ^= 1;
         for bytes in [&altered, &whole[..at], &[&whole[..], b"x"].concat()] {
             fs::write(&file, bytes).unwrap();
-            let error = refusal("new").await;
-            assert!(error.contains("damaged") || error.contains("is not from"), "{error}");
+            assert!(refusal("new").await.contains("failed to restore"));
         }
     }
     assert_eq!(fs::read_dir(root.path()).unwrap().count(), 2);

@@ -1,20 +1,12 @@
 //! Backups of a whole node: `aether backup`.
 //!
-//! | file | content |
-//! |---|---|
-//! | format.rs | the archive, and its checks |
-//! | save.rs | what goes into it |
-//! | restore.rs | how it becomes a data folder |
-//! | access.rs | whom that lets in again |
+//! The crate `aether-backup` has the archive. This module adds the commands, the route, encryption,
+//! and the list of whom a restore lets in again.
 
 mod access;
-mod attachments;
 pub mod cli;
 pub mod commands;
-mod format;
-mod restore;
 mod routes;
-mod save;
 
 use std::path::PathBuf;
 

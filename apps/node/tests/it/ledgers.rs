@@ -1,6 +1,7 @@
 //! `aether ledger`, and the routes behind it.
 
 mod endpoint;
+mod fees;
 mod late;
 mod lifecycle;
 mod payments;

@@ -31,8 +31,8 @@ fn rank(folder: &str) -> Option<usize> {
         Some(("apps", "node/web")) => Some(program + 3),
         Some(("apps", "node/operations")) => Some(program + 4),
         Some(("apps", "node")) => Some(program + 5),
-        // Jobs stand on the broker.
-        Some(("apps", "jobs")) => Some(LAYERS.len() + 1),
+        // Jobs stand on the broker, and a ledger's members on backups.
+        Some(("apps", "jobs" | "ledger")) => Some(LAYERS.len() + 1),
         // These crates are shared by the applications and don't depend on the mesh.
         Some(("apps", "listener" | "process" | "tables")) => Some(0),
         Some(("mesh", "task")) => Some(0),

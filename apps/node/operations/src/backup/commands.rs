@@ -7,6 +7,7 @@ use std::{
     thread,
 };
 
+use aether_backup::{STORE, Summary, UNFINISHED, restore, save, verify};
 use aether_consensus::Restored;
 use aether_node_api::client::ClientError;
 #[cfg(unix)]
@@ -28,11 +29,7 @@ use tokio::runtime::Runtime;
 use super::{
     access,
     cli::{Backup, BackupCommand},
-    format::{self, Summary},
-    restore::restore,
-    save::{STORE, save},
 };
-use crate::maintenance::start::UNFINISHED;
 
 pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result<()> {
     match args.command {
@@ -44,7 +41,7 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
             create(common, &file, &encrypt, |out| download(&runtime, common, &remote, out))
         }
         BackupCommand::Verify { file, decrypt } => {
-            let summary = format::read(decrypt.wrap(open(&file)?)?, |_| Ok(()))
+            let summary = verify(decrypt.wrap(open(&file)?)?)
                 .with_context(|| format!("invalid backup {}", file.display()))?;
             if let Some(damage) = damage(&summary) {
                 bail!(damage);
@@ -60,9 +57,10 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
         BackupCommand::Restore { file, whole_mesh, decrypt } => {
             let data = common.node_folder()?;
             let how = if whole_mesh { Restored::WholeMesh } else { Restored::Member };
-            let summary = restore(decrypt.wrap(open(&file)?)?, &data, how).with_context(|| {
-                format!("can't restore {} into {}", file.display(), data.display())
-            })?;
+            let summary = restore(decrypt.wrap(open(&file)?)?, &data, how, |new| adopt(new, &data))
+                .with_context(|| {
+                    format!("can't restore {} into {}", file.display(), data.display())
+                })?;
             print_restored(common, &summary, &data)?;
             output::note(&format!(
                 "start the node on {}, and never the old one again; `aether doctor` then says \
@@ -204,7 +202,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 /// Copies a backup, and checks it on the way.
 fn copy_checked(from: impl Read, to: &mut dyn Write) -> anyhow::Result<Summary> {
     let mut tee = Tee { from, to, unwritten: None };
-    let checked = format::read(&mut tee, |_| Ok(()));
+    let checked = verify(&mut tee);
     match tee.unwritten {
         Some(error) => Err(error).context("can't write the backup"),
         None => checked.context("the backup failed"),
@@ -282,4 +280,16 @@ fn print(common: &Common, verb: &str, summary: &Summary) -> anyhow::Result<()> {
         Output::Json => Ok(output::json(summary)?),
         Output::Table => Ok(output::line(&format!("{verb}: {}", describe(summary)))?),
     }
+}
+
+/// Gives restored files to the data folder's owner. The restore may run as root, and the node as
+/// that owner. Others can't give files away, and needn't.
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has owners to change"))]
+fn adopt(new: &Path, data: &Path) -> io::Result<()> {
+    #[cfg(unix)]
+    match aether_node_frame::system::give(new, &std::fs::metadata(data)?) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        given => given?,
+    }
+    Ok(())
 }

@@ -17,7 +17,7 @@ use futures::stream;
 use tokio::sync::mpsc;
 use utoipa_axum::routes;
 
-use super::{Api, save::save};
+use super::Api;
 
 const TAG: Tag = Tag::new("backup", "Backups of the whole node.");
 
@@ -51,7 +51,8 @@ async fn back_up_node(
     let data = api.data.clone();
     // The thread ends at its next write once the response is dropped.
     spawn_blocking(move || {
-        let saved = save(&data, &store, BufWriter::with_capacity(PIECE, Pieces(&sender)));
+        let saved =
+            aether_backup::save(&data, &store, BufWriter::with_capacity(PIECE, Pieces(&sender)));
         if let Err(error) = saved
             && !sender.is_closed()
         {

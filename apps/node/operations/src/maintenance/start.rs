@@ -11,11 +11,8 @@ use anyhow::Context as _;
 
 use super::repair;
 
-/// The name of the node's key file in the data folder.
-pub const KEY: &str = "identity.key";
-
-/// The folder, in the data folder, in which a restore is built.
-pub(crate) const UNFINISHED: &str = "unfinished-restore";
+pub use aether_backup::KEY;
+use aether_backup::UNFINISHED;
 
 /// The time limit for the store to close cleanly after the node has stopped.
 pub const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -15,8 +15,8 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, task::JoinSet};
 
-use super::done;
-use crate::support::{Node, http, soon, until};
+use super::{done, run};
+use crate::support::{Node, http, soon, stderr, until};
 
 /// Each route below `/v1/ledgers` that reads, and what its answer must have after [`make_calls`].
 /// In place of `{height}`, a later one will do.
@@ -145,6 +145,50 @@ async fn a_follower_that_has_missed_blocks_answers_as_of_them() {
     let known = || one.client.ledger_transaction("coins", &waiting.id);
     until("the validator to know it", || async { known().await.is_ok() }).await;
     assert_eq!(known().await.unwrap(), waiting);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_read_makes_a_block_and_a_node_that_is_cut_off_says_so() {
+    let (mut one, two) = Node::pair("reading").await;
+    let ticket = found(&one);
+    done(&two, &["join", &ticket]);
+    let last = make_calls(&Client::new(&ticket, [one.client.url()]).unwrap()).await;
+    let paths = READS.map(|(route, _)| fill(route, &last));
+    let height = async || two.client.ledger("coins").await.unwrap().height;
+    let read_all = async || join_all(paths.iter().map(|path| read(two.client.url(), path))).await;
+    soon("the answers", read_all()).await;
+    // The last call's own blocks may still be under way.
+    until("reads without blocks", || async {
+        let before = height().await;
+        read_all().await;
+        height().await == before
+    })
+    .await;
+    assert!(!two.client.saw_stale_answer());
+
+    one.program.signal("KILL");
+    one.program.ended().await;
+    let get = async |path: &str| {
+        let has_deadline = path.ends_with("shop") || path.ends_with(&fill("{address}", &last));
+        let query = if has_deadline { "?deadline_seconds=1" } else { "" };
+        http().get(format!("{}/v1/ledgers{path}{query}", two.client.url())).send().await.unwrap()
+    };
+    let is_marked = |answer: &reqwest::Response| answer.headers().contains_key("aether-stale");
+    until("the cut", || async { is_marked(&get("/coins").await) }).await;
+    for ((route, _), path) in READS.iter().zip(&paths) {
+        // Blocks, final transactions and the genesis never change, and a stream only goes on.
+        let is_lasting =
+            ["{height}", "charged", "{id}", "genesis", "events"].map(|end| route.ends_with(end));
+        let answer = get(path).await;
+        assert!(
+            is_lasting.contains(&true) || is_marked(&answer) || answer.status() == 504,
+            "{route}"
+        );
+    }
+    let unknown = get(&format!("/coins/transactions/{}", "0".repeat(64))).await;
+    assert_eq!(unknown.status(), 503);
+    let history = run(&two, &["history", "coins", &Testbed::address(0).to_string()]);
+    assert!(history.status.success() && stderr(&history).contains("out of date"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,17 +14,22 @@ use aether_mesh::identity;
 use aether_store::{Store, files};
 use anyhow::{Context as _, ensure};
 
-use super::format::{Manifest, VERSION, Writer};
-use crate::maintenance::start::KEY;
+use crate::format::{Manifest, VERSION, Writer};
 
-pub(super) const STORE: &str = "store";
+/// The name of the node's key file in the data folder.
+pub const KEY: &str = "identity.key";
+/// The name of the store's folder in the data folder.
+pub const STORE: &str = "store";
 const BLOBS: &str = "blobs/blobs";
 
 /// The deepest nesting of folders. Links are followed, and may form a loop.
 const MAX_DEPTH: usize = 16;
 
 /// Writes a backup of the data folder, whose store is open. Blocks.
-pub(super) fn save(data: &Path, store: &Store, out: impl Write) -> anyhow::Result<()> {
+///
+/// # Errors
+/// The folder has no [`KEY`] or can't be read, or `out` fails.
+pub fn save(data: &Path, store: &Store, out: impl Write) -> anyhow::Result<()> {
     #[expect(clippy::disallowed_methods, reason = "a backup has the time of day")]
     let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let peer = identity::peer_id(&identity::load(&data.join(KEY))?.public()).to_string();
@@ -103,7 +108,7 @@ fn add(writer: &mut Writer<impl Write>, data: &Path, path: &str) -> anyhow::Resu
 }
 
 /// Turns the error for a missing file into `None`.
-pub(super) fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),

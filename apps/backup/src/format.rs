@@ -20,9 +20,9 @@ use aether_store::{MAX_KEY, MAX_VALUE, files};
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::attachments::Checked;
+use crate::attachments::Checked;
 
-pub(super) const VERSION: u32 = 1;
+pub(crate) const VERSION: u32 = 1;
 const MANIFEST: &str = "aether-backup.json";
 const CHECKSUM: &str = "BLAKE3";
 const CHECKSUM_LEN: usize = 64;
@@ -40,28 +40,35 @@ const TRUNCATED: &str = "it is truncated";
 
 /// Where a backup comes from.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Manifest {
-    pub(super) format: u32,
+#[non_exhaustive]
+pub struct Manifest {
+    /// The version of the format.
+    pub format: u32,
     /// The release that wrote it.
-    pub(super) release: String,
-    pub(super) peer: String,
+    pub release: String,
+    /// The id of the node.
+    pub peer: String,
     /// When it began, in RFC 3339.
-    pub(super) time: String,
+    pub time: String,
 }
 
 /// What a backup that has passed all checks contains.
 #[derive(Debug, Serialize)]
-pub(super) struct Summary {
+#[non_exhaustive]
+pub struct Summary {
+    /// Where it comes from.
     #[serde(flatten)]
-    pub(super) manifest: Manifest,
-    pub(super) rows: u64,
-    pub(super) files: u64,
+    pub manifest: Manifest,
+    /// The number of the store's rows.
+    pub rows: u64,
+    /// The number of files.
+    pub files: u64,
     /// The size of the backup.
-    pub(super) bytes: u64,
+    pub bytes: u64,
     /// The last block of each group, ledger and chain, by id.
-    pub(super) groups: BTreeMap<String, u64>,
+    pub groups: BTreeMap<String, u64>,
     /// The number of attachments that were already damaged on the node's disk.
-    pub(super) damaged_attachments: u64,
+    pub damaged_attachments: u64,
 }
 
 impl Summary {
@@ -79,7 +86,7 @@ impl Summary {
 }
 
 /// A piece of a backup. It can't be trusted until the whole backup is read.
-pub(super) enum Part<'a> {
+pub(crate) enum Part<'a> {
     Rows {
         keyspace: &'a str,
         rows: &'a [(&'a [u8], &'a [u8])],
@@ -116,10 +123,10 @@ fn header(len: u64) -> tar::Header {
     header
 }
 
-pub(super) struct Writer<W: Write>(tar::Builder<Hashing<W>>);
+pub(crate) struct Writer<W: Write>(tar::Builder<Hashing<W>>);
 
 impl<W: Write> Writer<W> {
-    pub(super) fn new(out: W, manifest: &Manifest) -> anyhow::Result<Self> {
+    pub(crate) fn new(out: W, manifest: &Manifest) -> anyhow::Result<Self> {
         let mut writer = Self(tar::Builder::new(Hashing { out, hasher: blake3::Hasher::new() }));
         writer.entry(MANIFEST, &serde_json::to_vec(manifest)?)?;
         Ok(writer)
@@ -130,7 +137,7 @@ impl<W: Write> Writer<W> {
     }
 
     /// Adds a keyspace. An empty one gets an entry too.
-    pub(super) fn keyspace<T: AsRef<[u8]>>(
+    pub(crate) fn keyspace<T: AsRef<[u8]>>(
         &mut self,
         name: &str,
         rows: impl Iterator<Item = anyhow::Result<(T, T)>>,
@@ -154,13 +161,13 @@ impl<W: Write> Writer<W> {
     }
 
     /// Adds a file, which must have as many bytes as its limit.
-    pub(super) fn file(&mut self, path: &str, mut content: Take<impl Read>) -> anyhow::Result<()> {
+    pub(crate) fn file(&mut self, path: &str, mut content: Take<impl Read>) -> anyhow::Result<()> {
         self.0.append_data(&mut header(content.limit()), format!("files/{path}"), &mut content)?;
         ensure!(content.limit() == 0, "it shrank while it was read: try again");
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> io::Result<()> {
+    pub(crate) fn finish(mut self) -> io::Result<()> {
         let mut header = header(CHECKSUM_LEN as u64);
         header.set_path(CHECKSUM)?;
         header.set_cksum();
@@ -199,8 +206,16 @@ impl<R: Read> Read for Metered<'_, R> {
     }
 }
 
+/// Reads and checks a whole backup. Blocks.
+///
+/// # Errors
+/// It is no backup, is damaged, or is of a later format.
+pub fn verify(input: impl Read) -> anyhow::Result<Summary> {
+    read(input, |_| Ok(()))
+}
+
 /// Reads and checks a whole backup, and passes its parts on as they come.
-pub(super) fn read(
+pub(crate) fn read(
     input: impl Read,
     mut take: impl FnMut(Part<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Summary> {
@@ -309,7 +324,7 @@ mod tests {
     }
 
     fn check(bytes: &[u8]) -> Result<Summary, String> {
-        read(bytes, |_| Ok(())).map_err(|error| format!("{error:#}"))
+        verify(bytes).map_err(|error| format!("{error:#}"))
     }
 
     #[test]

@@ -9,7 +9,7 @@ use aether_mesh::blobs::GROUP;
 const PAIR: u64 = 64;
 
 /// A file of a backup, which is hashed as it is read if it is an attachment.
-pub(super) struct Checked<R> {
+pub(crate) struct Checked<R> {
     file: R,
     id: Option<blake3::Hash>,
     hasher: blake3::Hasher,
@@ -18,7 +18,7 @@ pub(super) struct Checked<R> {
 }
 
 impl<R> Checked<R> {
-    pub(super) fn new(path: &str, len: u64, file: R) -> Self {
+    pub(crate) fn new(path: &str, len: u64, file: R) -> Self {
         let id = match path.split('/').collect::<Vec<_>>()[..] {
             ["attachments", _, "blobs", id] => blake3::Hash::from_hex(id).ok(),
             _ => None,
@@ -27,7 +27,7 @@ impl<R> Checked<R> {
         Self { file, id, hasher: blake3::Hasher::new(), left: id.map_or(0, |_| size) }
     }
 
-    pub(super) fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         self.id.is_some_and(|id| id != self.hasher.finalize())
     }
 }

@@ -11,22 +11,32 @@ use std::{
 };
 
 use aether_consensus::{Restored, mark_restored};
-#[cfg(unix)]
-use aether_node_frame::system;
 use aether_store::{Batch, Durability, Options, Store, files};
 use anyhow::{Context as _, anyhow, ensure};
 
-use super::{
+use crate::{
     format::{self, Part, Summary},
-    save::{STORE, present},
+    save::{KEY, STORE, present},
 };
-use crate::maintenance::start::{KEY, UNFINISHED};
+
+/// The folder, in the data folder, in which a restore is built.
+pub const UNFINISHED: &str = "unfinished-restore";
 
 /// What an empty data folder may have: the system's own files, and what a restore makes first. On
 /// Windows, the folder's lock is a file.
 const NO_DATA: [&str; 5] = ["lost+found", ".DS_Store", "desktop.ini", ".lock", UNFINISHED];
 
-pub(super) fn restore(input: impl Read, data: &Path, how: Restored) -> anyhow::Result<Summary> {
+/// Restores a backup into a data folder that is missing or empty. `adopt` gets the folder with the
+/// restored files before they are moved into place, so that it can change their owner. Blocks.
+///
+/// # Errors
+/// The backup is not intact, or the folder is not empty or can't be written.
+pub fn restore(
+    input: impl Read,
+    data: &Path,
+    how: Restored,
+    adopt: impl FnOnce(&Path) -> io::Result<()>,
+) -> anyhow::Result<Summary> {
     files::create_private_dir(data)?;
     check_empty(data)?;
     // Of two restores at once, the second waits, and then finds the first one's result.
@@ -39,13 +49,7 @@ pub(super) fn restore(input: impl Read, data: &Path, how: Restored) -> anyhow::R
         // What can't be removed now is removed by the next attempt.
         let _ = fs::remove_dir_all(&new);
     })?;
-    // The restore may run as root, and the node as the folder's owner. Others can't give files
-    // away, and needn't.
-    #[cfg(unix)]
-    match system::give(&new, &fs::metadata(data)?) {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-        given => given?,
-    }
+    adopt(&new)?;
     files::sync_dir(data)?;
     for entry in fs::read_dir(&new)?.collect::<io::Result<Vec<_>>>()? {
         files::rename(&entry.path(), &data.join(entry.file_name()))?;
@@ -61,7 +65,7 @@ fn check_empty(data: &Path) -> anyhow::Result<()> {
         let name = entry?.file_name();
         ensure!(
             NO_DATA.iter().any(|other| name == *other),
-            "the folder is not empty, it has {name:?}: empty it, or choose another with --data"
+            "the folder is not empty, it has {name:?}: empty it, or choose another"
         );
     }
     Ok(())
