@@ -78,11 +78,7 @@ pub trait Application: Send + 'static {
     /// begins today needs no value.
     const SECOND_EDITION_FROM: Option<u32> = None;
 
-    /// Whether fees and stakes are recorded for [statements](crate::tokens::statement).
-    #[doc(hidden)]
-    const KEEPS_STATEMENTS: bool = false;
-
-    /// Returns what a call does if it succeeds, for an application that keeps statements.
+    /// Returns what a call does if it succeeds. No agreed row depends on this.
     #[doc(hidden)]
     fn effects_of(sender: &Address, call: &Self::Call) -> CallEffects {
         let _ = (sender, call);

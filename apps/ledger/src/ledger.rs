@@ -85,6 +85,8 @@ pub struct Ledger<A> {
     pub(crate) tally: Tally,
     rule_votes: RuleVotes,
     indexing: Indexing,
+    /// The number of transactions that have used their nonce in the block being executed.
+    executed: Cell<u32>,
     /// The latest block's time, and the time that the next would get. The later of the two is used
     /// to check transactions before they are proposed. Execution uses the time of its block.
     time: Cell<u64>,
@@ -120,6 +122,7 @@ impl<A: Application> Ledger<A> {
             tally: Tally::default(),
             rule_votes: RuleVotes::default(),
             indexing: Indexing::default(),
+            executed: Cell::new(0),
             reasons: Cache::new(MAX_REASONS),
             time: Cell::new(genesis.time),
             clock: Cell::new(0),

@@ -126,8 +126,8 @@ pub(crate) struct Stamp {
     pub(crate) height: u64,
     /// The number of events that came before in the block.
     pub(crate) events: u32,
-    /// Any number that grows from one transaction of the block to the next.
-    pub(crate) order: u64,
+    /// The number of transactions that have used their nonce before in the block.
+    pub(crate) order: u32,
     pub(crate) id: TransactionId,
     /// Tells the movements of one transaction apart.
     pub(crate) number: u32,
@@ -170,7 +170,7 @@ pub(crate) fn of_movements(first: Stamp, movements: Vec<Movement>) -> Records {
 }
 
 impl Entry {
-    /// Returns the row of the payer or of the payee. Its value has the events (4), the order (8),
+    /// Returns the row of the payer or of the payee. Its value has the events (4), the order (4),
     /// the time (8), the cause (1), 1 for the payer's row, the other account, the amount (8), and
     /// the subject.
     fn write(&self, is_payer: bool) -> (Vec<u8>, Vec<u8>) {
@@ -179,7 +179,7 @@ impl Entry {
         let (own, other) = if is_payer { (from, to) } else { (to, from) };
         let key = [&entries_from(own, height)[..], id.0.as_ref(), &number.to_be_bytes()].concat();
         let mut value = Writer::default();
-        value.u32(events).u64(order).u64(time).u8(*cause as u8).u8(is_payer.into());
+        value.u32(events).u32(order).u64(time).u8(*cause as u8).u8(is_payer.into());
         value.array(other.as_bytes()).u64(*amount).slice(subject);
         (key, value.finish())
     }
@@ -191,7 +191,7 @@ impl Entry {
         let stamp = Stamp {
             height: key.u64().ok()?,
             events: value.u32().ok()?,
-            order: value.u64().ok()?,
+            order: value.u32().ok()?,
             id: TransactionId(Hash::from_bytes(key.array().ok()?)),
             number: key.u32().ok()?,
             time: value.u64().ok()?,

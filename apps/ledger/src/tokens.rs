@@ -145,8 +145,6 @@ impl Application for Tokens {
 
     const SECOND_EDITION_FROM: Option<u32> = Some(4);
 
-    const KEEPS_STATEMENTS: bool = true;
-
     const STRICT_FROM: Option<u32> = Some(3);
 
     /// Released programs begin version 2 at its height. This stays 2 when later versions come.

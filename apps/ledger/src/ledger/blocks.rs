@@ -1,6 +1,9 @@
 //! What happens around a block's transactions: the initial rows, the hooks and the counters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
 
 use aether_consensus::ReadRows;
 use aether_core::{
@@ -90,7 +93,7 @@ impl WriteRows for Host<'_> {
 pub(super) struct BlockUsage {
     height: u64,
     pub(super) units: u64,
-    events: u32,
+    pub(super) events: u32,
     /// The units of refused calls. They leave the row when the block ends.
     pub(super) refused: u64,
 }
@@ -109,12 +112,6 @@ impl BlockUsage {
 
     pub(super) fn has_room(self, units: u64, most: u64) -> bool {
         (self.units + self.refused).checked_add(units).is_some_and(|all| all <= most)
-    }
-
-    /// Returns the place of the next transaction's movements.
-    pub(super) const fn stamp(self, id: TransactionId, time: u64) -> Stamp {
-        let Self { height, events, units, refused } = self;
-        Stamp { height, events, order: units + refused, id, number: 0, time }
     }
 
     fn value(self) -> Vec<u8> {
@@ -213,6 +210,7 @@ impl<A: Application> Ledger<A> {
         let failure = self.migrate(rows, block);
         let in_force = Self::in_force(rows, block.height);
         self.latest_rules.set(in_force.rules);
+        self.executed.set(0);
         let hook = |host: &mut Host<'_>| self.application.begin_block(host);
         let later = Self::run_hook("begin_block", self.params_under(in_force), rows, block, hook);
         failure.or(later)
@@ -292,7 +290,7 @@ impl<A: Application> Ledger<A> {
         let mut host = Host::new(&*rows, params, Caller::NOBODY, block);
         host.slash(offender);
         let stamp = Stamp::of_slash(block.height, block.time, offender, epoch);
-        let records = Self::take_entries(&mut host, stamp);
+        let records = records::of_movements(stamp, take(&mut host.movements));
         let effects = host.finish();
         rows.commit(effects);
         rows.keep(records, params.is_second_edition);
@@ -304,11 +302,5 @@ impl<A: Application> Ledger<A> {
 
     pub(super) fn params_at(&self, rows: &dyn ReadRows, block: BlockInfo) -> Params {
         self.params_under(Self::in_force(rows, block.height))
-    }
-
-    /// Returns the records of a host's movements, if the application keeps statements.
-    pub(super) fn take_entries(host: &mut Host<'_>, stamp: Stamp) -> Records {
-        let movements = std::mem::take(&mut host.movements);
-        if A::KEEPS_STATEMENTS { records::of_movements(stamp, movements) } else { Records::new() }
     }
 }

@@ -89,9 +89,10 @@ impl<A: Application> Ledger<A> {
 
     /// Returns what a transaction's call does if it succeeds, as far as the application tells.
     pub(crate) fn effects_of(transaction: &Transaction) -> Option<CallEffects> {
-        let call =
-            A::KEEPS_STATEMENTS.then(|| ciborium::from_reader(&transaction.call[..]).ok())??;
-        Some(A::effects_of(&transaction.sender(), &call))
+        guarded(|| {
+            let call = ciborium::from_reader(&transaction.call[..]).ok()?;
+            Some(A::effects_of(&transaction.sender(), &call))
+        })?
     }
 
     pub(super) fn run_call(

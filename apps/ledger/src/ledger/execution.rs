@@ -19,7 +19,7 @@ use crate::{
     genesis::Start,
     host::{BlockInfo, Caller, Host},
     params::Params,
-    records::{self, Movement},
+    records::{self, Movement, Stamp},
     refused::Refused,
     upgrades::InForce,
 };
@@ -54,7 +54,6 @@ impl<A: Application> Ledger<A> {
             Start::Strict { fee_recipient: Some(recipient), .. } => recipient,
             _ => proposer,
         };
-        let stamp = usage.stamp(caller.id, block.time);
         let charged = || {
             charge::<A::Error>(Host::new(&*rows, params, caller, block), transaction, fits, payee)
         };
@@ -78,7 +77,10 @@ impl<A: Application> Ledger<A> {
             Err(_) => return result,
         }
         let request = records::of_request(transaction, &caller.sender, &caller.id);
-        let mut records = Self::take_entries(&mut host, stamp);
+        let order = self.executed.replace(self.executed.get() + 1);
+        let BlockInfo { height, time } = block;
+        let stamp = Stamp { height, events: usage.events, order, id: caller.id, number: 0, time };
+        let mut records = records::of_movements(stamp, std::mem::take(&mut host.movements));
         records.extend(request.filter(|_| result.is_ok()));
         let effects = usage.record(&caller.id, host.finish());
         rows.commit(effects);

@@ -118,18 +118,14 @@ impl<A: Application> Ledger<A> {
             let sender = transaction.sender();
             records.extend(records::of_request(transaction, &sender, &id).filter(|_| is_done));
             let effects = Self::effects_of(transaction).filter(|_| is_done).unwrap_or_default();
-            if A::KEEPS_STATEMENTS {
-                let fee = Movement::fee(sender, block.proposer, transaction.fee);
-                let movements = Some(fee).filter(|fee| fee.amount > 0).into_iter();
-                let stamp = Stamp { height, events, order, id, number: 0, time };
-                records.extend(records::of_movements(
-                    stamp,
-                    movements.chain(effects.movement).collect(),
-                ));
-                events += effects.events;
-            }
+            let fee = Movement::fee(sender, block.proposer, transaction.fee);
+            let movements = Some(fee).filter(|fee| fee.amount > 0).into_iter();
+            let stamp = Stamp { height, events, order, id, number: 0, time };
+            records
+                .extend(records::of_movements(stamp, movements.chain(effects.movement).collect()));
+            events += effects.events;
         }
-        if A::KEEPS_STATEMENTS && self.config.staking.is_some() {
+        if self.config.staking.is_some() {
             for (offender, epoch) in &block.offenders {
                 let movement = staking::slashing(Cause::PastSlash, offender, *epoch);
                 let stamp = Stamp::of_slash(height, time, offender, *epoch);

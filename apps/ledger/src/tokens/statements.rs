@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use aether_consensus::{Group, LocalRows, SubmitError, View};
 use aether_ledger_client::{Address, TransactionId};
 
-use super::{Tokens, TransferEvent, escrow::escrow_account};
+use super::{TransferEvent, escrow::escrow_account};
 use crate::{
     events,
     genesis::GenesisConfig,
-    ledger::{Ledger, index},
+    ledger::{Application, Ledger, index},
     records::{self, Cause, Entry, Movement, Stamp},
     staking::{NodeKey, slashed_share, stake_account},
 };
@@ -66,6 +66,9 @@ pub enum ChangeKind {
 /// Returns the latest `limit` changes of an account's balances in the blocks below `before`, and
 /// the other changes in the oldest of those blocks.
 ///
+/// On a ledger of your own, it has the fees, and the calls' [`TransferEvent`]s that are tagged with
+/// the account. It has the stakes too, except those in old blocks that this member had to index.
+///
 /// **Consistency.** As for [`Group::query_local`].
 ///
 /// **Cost.** It follows the size of the page. A member that is still indexing blocks of the first
@@ -73,8 +76,8 @@ pub enum ChangeKind {
 ///
 /// # Errors
 /// The member has stopped.
-pub async fn statement(
-    group: &Group<Ledger<Tokens>>,
+pub async fn statement<A: Application>(
+    group: &Group<Ledger<A>>,
     account: Address,
     before: Option<u64>,
     limit: usize,
@@ -99,13 +102,13 @@ pub async fn statement(
 /// Orders the changes of a block. A transaction's fee comes before its events.
 type Place = (u64, u32, bool, Option<Stamp>);
 
-struct Books<'b, 's, 'a> {
-    ledger: &'b Ledger<Tokens>,
+struct Books<'b, 's, 'a, A> {
+    ledger: &'b Ledger<A>,
     view: &'b View<'b>,
     records: &'b LocalRows<'s, 'a>,
 }
 
-impl Books<'_, '_, '_> {
+impl<A: Application> Books<'_, '_, '_, A> {
     fn page(&self, account: &Address, end: u64, limit: usize) -> Statement {
         let gap = records::top_gap(self.records, self.view.height());
         let (mut begins_after, mut time) = gap.map_or((0, 0), |gap| (gap.last, gap.next_time));

@@ -203,7 +203,10 @@ async fn a_ledger_that_halted_as_earlier_releases_do_goes_on_with_or_without_the
         assert!(wallet.call(&false).await.is_err(), "it knows no such rules");
         old.shutdown().await;
         if has_rules {
-            assert_eq!(run(&open(&nodes[0], &genesis, Program::<2>).await, false).await, 2);
+            let new = open(&nodes[0], &genesis, Program::<2>).await;
+            // The rules begin after a block that states that a quorum has them.
+            new.query(|_, _| ()).await.unwrap();
+            assert_eq!(run(&new, false).await, 2);
         } else {
             let new = open(&nodes[0], &genesis, Unconfirmed::<1>).await;
             Wallet::new(new.clone(), governor()).call(&false).await.unwrap();

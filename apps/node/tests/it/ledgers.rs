@@ -382,7 +382,8 @@ async fn blocks_and_payments_are_reported_as_they_come_and_can_be_read_later() {
     let [call] = &block.calls[..] else { panic!("{block:?}") };
     assert!(call.done && call.id == first && matches!(call.call, Some(Call::Pay { .. })));
     let newest = client.ledger_blocks("dev", Some(heights[0] + 1), 1).await.unwrap();
-    assert_eq!((&newest.blocks[..], newest.next), (&[block.block][..], Some(heights[0])));
+    let next = Some(heights[0]).filter(|height| *height > 1);
+    assert_eq!((&newest.blocks[..], newest.next), (&[block.block][..], next));
     let oldest = client.ledger_blocks("dev", Some(3), 200).await.unwrap();
     assert_eq!((oldest.blocks.len(), oldest.next), (2, None));
     let missing = client.ledger_block("dev", 1_000_000).await.unwrap_err();
