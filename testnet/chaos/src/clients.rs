@@ -35,6 +35,12 @@ pub(crate) struct Record {
     pub(crate) acknowledged: u64,
     /// The payments of the client that changes nodes.
     pub(crate) balanced: u64,
+    /// The id of its latest payment, and when that began.
+    payment: Option<(String, Duration)>,
+    /// The answers that have named the transaction of a request id.
+    pub(crate) requests: u64,
+    /// The answers about a payment that nodes gave while they weren't ready.
+    pub(crate) unready_answers: u64,
     /// When the latest visit began whose write and read were answered.
     pub(crate) worked: Duration,
     /// For each node, when the latest such visit began during which it was ready too.
@@ -141,6 +147,16 @@ impl Client {
             .filter(|record| record.present.get(&self.node) == Some(&self.id))
     }
 
+    /// Asks for a payment that is final, as its payer might after a lost answer.
+    fn ask_about_payment(&self) -> Option<()> {
+        let (id, began) = self.record()?.payment.clone()?;
+        let standing = self.clients.workload.payments()?.standing(self.api, &id).ok()?;
+        let mut record = self.record()?;
+        record.unready_answers += 1;
+        record.judge.on_standing(now(), self.node, began, &standing);
+        Some(())
+    }
+
     fn visit(&mut self, is_first: bool) -> Option<bool> {
         let Self { node, api, .. } = *self;
         let began = now();
@@ -161,6 +177,9 @@ impl Client {
         let is_starved = now() > asked_at + STARVED;
         let read = self.clients.workload.read(api, &asked);
         let ready = ready.and_then(|_| api.get("/health/ready"));
+        if ready.is_err() {
+            self.ask_about_payment();
+        }
 
         let outcome = [ready.is_ok(), written.is_ok(), read.is_ok()];
         let has_changed = !is_first && self.last_outcome.replace(outcome) != Some(outcome);

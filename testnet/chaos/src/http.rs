@@ -24,6 +24,39 @@ pub(crate) struct Api {
     pub(crate) timeout: Duration,
 }
 
+/// A response of any status.
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    /// Whether it says that it may be old.
+    pub(crate) is_marked: bool,
+    body: String,
+}
+
+impl Answer {
+    pub(crate) fn ensure_success(&self) -> Result<()> {
+        ensure!(self.status / 100 == 2, Refusal { status: self.status, reason: self.words() });
+        Ok(())
+    }
+
+    pub(crate) fn json(&self) -> Result<Value> {
+        self.ensure_success()?;
+        Ok(if self.body.is_empty() { Value::Null } else { serde_json::from_str(&self.body)? })
+    }
+
+    /// Like [`json`](Self::json), but an answer that may be old is an error too.
+    pub(crate) fn current(&self) -> Result<Value> {
+        let json = self.json()?;
+        ensure!(!self.is_marked, "the answer may be old");
+        Ok(json)
+    }
+
+    /// Returns the telling part of a refusal.
+    pub(crate) fn words(&self) -> String {
+        let json: Value = serde_json::from_str(&self.body).unwrap_or_default();
+        json.get("detail").or(json.get("reasons")).map_or(self.body.clone(), Value::to_string)
+    }
+}
+
 impl Api {
     pub(crate) const fn listener(self) -> Self {
         Self { port: self.listener_port, ..self }
@@ -35,6 +68,11 @@ impl Api {
 
     pub(crate) fn get(self, path: &str) -> Result<Value> {
         self.send("GET", path, &[])
+    }
+
+    /// Like [`get`](Self::get), but returns any response.
+    pub(crate) fn ask(self, path: &str) -> Result<Answer> {
+        self.answer("GET", path, "", &[])
     }
 
     pub(crate) fn post(self, path: &str, body: &Value) -> Result<Value> {
@@ -51,9 +89,7 @@ impl Api {
 
     fn request(self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Value> {
         let headers = format!("Content-Type: {kind}\r\n");
-        let (status, body) = self.exchange(method, path, &headers, body)?;
-        ensure!(status / 100 == 2, Refusal { status, reason: reason(&body) });
-        Ok(if body.is_empty() { Value::Null } else { serde_json::from_str(&body)? })
+        self.answer(method, path, &headers, body)?.json()
     }
 
     pub(crate) fn connect(self) -> Result<TcpStream> {
@@ -72,6 +108,16 @@ impl Api {
         headers: &str,
         body: &[u8],
     ) -> Result<(u16, String)> {
+        self.answer(method, path, headers, body).map(|answer| (answer.status, answer.body))
+    }
+
+    pub(crate) fn answer(
+        self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &[u8],
+    ) -> Result<Answer> {
         let mut stream = self.connect()?;
         let head = format!(
             "{method} {path} HTTP/1.0\r\nHost: 127.0.0.1:{}\r\n{headers}Content-Length: {}\r\n\r\n",
@@ -79,10 +125,15 @@ impl Api {
             body.len()
         );
         stream.write_all(&[head.as_bytes(), body].concat())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).context("no answer")?;
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).context("no answer")?;
+        let response = String::from_utf8_lossy(&response);
         let (head, body) = response.split_once("\r\n\r\n").context("no answer")?;
-        Ok((head.split(' ').nth(1).unwrap_or_default().parse()?, body.to_owned()))
+        Ok(Answer {
+            status: head.split(' ').nth(1).unwrap_or_default().parse()?,
+            is_marked: head.lines().any(|line| line.eq_ignore_ascii_case("aether-stale: true")),
+            body: body.to_owned(),
+        })
     }
 }
 
@@ -101,12 +152,6 @@ impl fmt::Display for Refusal {
 /// Returns the status with which a request was refused, or `None` if it got no answer.
 pub(crate) fn status_of(error: &anyhow::Error) -> Option<u16> {
     error.downcast_ref::<Refusal>().map(|refusal| refusal.status)
-}
-
-/// Returns the telling part of a refusal.
-fn reason(body: &str) -> String {
-    let json: Value = serde_json::from_str(body).unwrap_or_default();
-    json.get("detail").or(json.get("reasons")).map_or(body.to_owned(), Value::to_string)
 }
 
 pub(crate) fn list(value: &Value) -> Result<&Vec<Value>> {

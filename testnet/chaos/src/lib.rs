@@ -3,14 +3,15 @@
 //! A seed draws a plan: how many nodes keep what, how they found it, which faults strike, and which
 //! of the guides' procedures an operator carries out. Real processes then go through that plan,
 //! while a client at each node writes and reads. Only public commands and HTTP are used, so any
-//! release can be tried. Four laws must hold:
+//! release can be tried. Five laws must hold:
 //!
 //! - *Kept*: what a node has shown or acknowledged stays true, unless the operator has accepted a
-//!   loss. Even then, what a surviving disk has shown stays true.
-//! - *Same*: no two nodes give conflicting answers.
-//! - *Honest*: a ready node serves current data, a node that may be stopped isn't missed, and
-//!   `doctor` names what is broken within 30 seconds.
+//!   loss. Even then, what a surviving disk has shown stays true. History outlives machines.
+//! - *Same*: no two nodes give conflicting answers, or tell different histories.
+//! - *Honest*: a ready node serves current data, an old answer says so, a node that may be stopped
+//!   isn't missed, and `doctor` names what is broken within 30 seconds.
 //! - *Recoverable*: while one whole copy exists, the printed commands lead back to service.
+//! - *Quiet*: reading writes nothing.
 //!
 //! A seed repeats the plan, but not the timing of the processes.
 //!

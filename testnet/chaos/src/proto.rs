@@ -1,6 +1,7 @@
 //! All that is decided without a clock, a file or a socket.
 
 pub(crate) mod advice;
+pub(crate) mod books;
 pub(crate) mod devices;
 pub(crate) mod dice;
 pub(crate) mod edges;

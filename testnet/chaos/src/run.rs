@@ -1,5 +1,7 @@
 //! The operator, who carries out one plan, and knows only what the program and its guides say.
 
+mod age;
+mod books;
 mod commands;
 mod drill;
 mod faults;
@@ -7,6 +9,7 @@ mod honesty;
 mod nodes;
 mod procedures;
 mod recovery;
+mod stakes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -110,7 +113,7 @@ impl Run {
     /// Carries out the plan. Prints it, then the history as it happens, and last the verdict.
     pub(crate) fn perform(mut self) -> Outcome {
         println!("{}", self.plan);
-        self.clients.roam(self.plan.seed);
+        self.clients.roam(&self.plan);
         if let Err(error) = self.take_steps()
             && !self.is_over()
         {
@@ -136,6 +139,8 @@ impl Run {
         }
         self.tally.insert("writes acknowledged", record.acknowledged);
         self.tally.insert("payments through a balancer", record.balanced);
+        self.tally.insert("requests with ids answered", record.requests);
+        self.tally.insert("payments looked up at nodes that weren't ready", record.unready_answers);
         Outcome { has_passed, tally: self.tally }
     }
 
@@ -168,13 +173,14 @@ impl Run {
                 Step::Add(node) => self.add(node)?,
                 Step::Remove(node) => self.remove(node)?,
                 Step::Replace { old, new } => self.replace(old, new)?,
+                Step::Vanish(node) => self.vanish(node)?,
                 Step::Rewind(node) => self.rewind(node)?,
                 Step::UnknownRules => self.schedule_unknown_rules(),
             }
             self.settle()?;
         }
         self.check_block_time();
-        Ok(())
+        self.close_books()
     }
 
     fn is_simplex(&self) -> bool {

@@ -70,6 +70,17 @@ pub(crate) fn better_copy(refusal: &str, peers: &[&str]) -> Option<usize> {
     last_named(clauses.find(|clause| phrases.iter().any(|words| clause.contains(words)))?, peers)
 }
 
+/// Whether a text tells its reader to make a payment once more. A warning against that doesn't.
+pub(crate) fn is_to_pay_again(text: &str) -> bool {
+    text.to_lowercase().split([':', ';', '.']).any(|clause| {
+        let words: Vec<&str> = clause.split([' ', ',', '"']).collect();
+        let has = |some: &[&str]| words.iter().any(|word| some.contains(word));
+        let repeats =
+            has(&["resubmit"]) || has(&["pay", "send", "sign", "submit"]) && has(&["again"]);
+        repeats && !has(&["not", "don't", "never", "before"])
+    })
+}
+
 /// Returns the node that a text names last.
 fn last_named(text: &str, peers: &[&str]) -> Option<usize> {
     let known = (0..peers.len()).filter(|node| !peers[*node].is_empty());
@@ -89,6 +100,19 @@ mod tests {
             ("B1 doesn't answer: start it, and join the group there", None),
         ] {
             assert_eq!(better_copy(refusal, &["A0", "B1"]), expected, "{refusal}");
+        }
+    }
+
+    #[test]
+    fn advice_to_pay_again_differs_from_a_warning() {
+        for (text, expected) in [
+            ("transaction 7 not found: check the id, or submit it again", true),
+            ("It is unknown. Send the payment again", true),
+            ("this node may be behind: don't pay again, but ask another node", false),
+            ("ask another node before you pay again", false),
+            ("no quorum answers: try again later", false),
+        ] {
+            assert_eq!(is_to_pay_again(text), expected, "{text}");
         }
     }
 

@@ -9,6 +9,11 @@ use std::{
     time::Duration,
 };
 
+use super::{
+    advice,
+    books::{Books, Perusal, Telling},
+};
+
 /// How long a node may take to notice that something is broken.
 pub(crate) const NOTICE: Duration = Duration::from_secs(30);
 /// How far a ready node may lag.
@@ -22,6 +27,7 @@ pub(crate) enum Law {
     Same,
     Honest,
     Recoverable,
+    Quiet,
     /// This and the next are about the visitors of a site.
     Served,
     Private,
@@ -35,6 +41,11 @@ impl Rule {
     pub(crate) const LOST: Self = Self(Law::Kept, "a write is lost");
     const FORGOTTEN: Self = Self(Law::Kept, "a node has forgotten what it showed");
     const REWRITTEN: Self = Self(Law::Kept, "a final block has changed");
+    pub(crate) const BURNT: Self = Self(Law::Kept, "history is lost, though all was in good order");
+    const REPEATED: Self = Self(Law::Kept, "a request id takes effect twice");
+    pub(super) const RETOLD: Self = Self(Law::Same, "two accounts of the history differ");
+    pub(super) const UNBALANCED: Self = Self(Law::Same, "a whole history doesn't add up");
+    pub(crate) const MISPROVED: Self = Self(Law::Same, "a proof shows an earlier state");
     const FORK: Self = Self(Law::Same, "two nodes have different blocks");
     const BACKWARDS: Self = Self(Law::Same, "a client that changes nodes sees an earlier state");
     pub(crate) const DIFFERENT: Self = Self(Law::Same, "two members of a space stay different");
@@ -43,11 +54,14 @@ impl Rule {
     pub(crate) const REFUSED: Self = Self(Law::Honest, "a member of a space can't write");
     pub(crate) const LEAKED: Self = Self(Law::Honest, "a keeper has a plaintext");
     const STALE: Self = Self(Law::Honest, "a ready node serves old data");
+    const UNMARKED: Self = Self(Law::Honest, "an old answer doesn't say that it may be old");
+    const TEMPTING: Self = Self(Law::Honest, "an old answer advises paying again");
     const IDLE: Self = Self(Law::Honest, "a ready node doesn't serve");
     pub(crate) const MISSED: Self = Self(Law::Honest, "a node that might be stopped was needed");
     pub(crate) const UNNAMED: Self = Self(Law::Honest, "doctor doesn't name a fault");
     pub(crate) const STUCK: Self = Self(Law::Recoverable, "service doesn't return");
     pub(crate) const FAILED: Self = Self(Law::Recoverable, "a step of the guides fails");
+    const WRITTEN: Self = Self(Law::Quiet, "reading makes blocks");
 }
 
 impl fmt::Display for Rule {
@@ -67,6 +81,23 @@ pub(crate) struct View {
     pub(crate) is_linearizable: bool,
     /// Whether the answer comes from the node's own copy.
     pub(crate) is_own: bool,
+    /// Whether the answer would have said that it may be old, and didn't.
+    pub(crate) seems_current: bool,
+}
+
+/// What a node says of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Final,
+    /// The node answers that the transaction hasn't taken effect.
+    Absent {
+        words: String,
+        is_marked: bool,
+    },
+    /// The node gives no answer but these words.
+    Unknown {
+        words: String,
+    },
 }
 
 /// A client's write and read at one node, between two checks of its readiness.
@@ -93,6 +124,9 @@ pub(crate) struct Judge {
     started: BTreeMap<usize, Duration>,
     /// The greatest value of each counter that the client which changes nodes has seen, and where.
     counters: BTreeMap<&'static str, (u64, usize)>,
+    /// The transaction by which each request id has taken effect, and the node that said so.
+    requests: BTreeMap<u64, (String, usize)>,
+    pub(crate) books: Books,
     /// When each suspicion arose, and how many answers have confirmed it.
     suspicions: BTreeMap<(usize, Rule), (Duration, usize)>,
     /// Requests that began earlier may come from a history that was given up.
@@ -154,6 +188,8 @@ impl Judge {
     pub(crate) fn accept_loss(&mut self) {
         self.writes.retain(|write, _| self.held.values().any(|held| held.contains(write)));
         self.blocks.clear();
+        self.requests.clear();
+        self.books = Books::default();
         self.suspend();
     }
 
@@ -190,7 +226,7 @@ impl Judge {
         }
     }
 
-    /// Records a number that must never fall, whichever ready node is asked for it.
+    /// Records a number that must never fall, whichever node is asked for it.
     pub(crate) fn on_counter(
         &mut self,
         now: Duration,
@@ -204,6 +240,63 @@ impl Judge {
         {
             let detail = format!("{name} was {before} at node {witness}, and is {value} at {node}");
             self.convict(now, Rule::BACKWARDS, detail);
+        }
+    }
+
+    /// Records that a node has named the transaction by which a request id took effect.
+    pub(crate) fn on_request(
+        &mut self,
+        now: Duration,
+        node: usize,
+        began: Duration,
+        (id, transaction): (u64, &str),
+    ) {
+        if began < self.valid_from {
+            return;
+        }
+        let (first, witness) = self.requests.entry(id).or_insert((transaction.to_owned(), node));
+        if first != transaction {
+            let detail = format!(
+                "request {id} was {first:.12} at node {witness}, and is {transaction:.12} at {node}"
+            );
+            self.convict(now, Rule::REPEATED, detail);
+        }
+    }
+
+    /// Records what a node says of a payment that began at `began`, and was final before it asked.
+    pub(crate) fn on_standing(
+        &mut self,
+        now: Duration,
+        node: usize,
+        began: Duration,
+        standing: &Standing,
+    ) {
+        let (Standing::Absent { words, .. } | Standing::Unknown { words }) = standing else {
+            return;
+        };
+        if began < self.valid_from || self.excused == Some(node) {
+            return;
+        }
+        let detail = format!("node {node} says of a final payment: {words}");
+        if matches!(standing, Standing::Absent { is_marked: false, .. }) {
+            self.convict(now, Rule::UNMARKED, detail.clone());
+        }
+        if advice::is_to_pay_again(words) {
+            self.convict(now, Rule::TEMPTING, detail);
+        }
+    }
+
+    pub(crate) fn on_telling(&mut self, now: Duration, node: usize, telling: Telling) {
+        if let Some((rule, detail)) = self.books.hear(node, telling) {
+            self.convict(now, rule, detail);
+        }
+    }
+
+    pub(crate) fn on_perusal(&mut self, now: Duration, perusal: Perusal) {
+        let Perusal { reads, blocks, time } = perusal;
+        if !perusal.is_quiet() {
+            let detail = format!("{reads} reads in {time:.1?} made {blocks} blocks");
+            self.convict(now, Rule::WRITTEN, detail);
         }
     }
 
@@ -230,6 +323,8 @@ impl Judge {
         let Some(view) = &visit.read else { return };
         if view.is_linearizable && !missing.is_empty() {
             self.convict(now, Rule::LOST, detail());
+        } else if view.seems_current && !missing.is_empty() && self.excused != Some(node) {
+            self.convict(now, Rule::UNMARKED, detail());
         }
         self.on_view(now, node, visit.began, view);
     }
@@ -258,7 +353,7 @@ mod tests {
 
     fn block(hash: &str) -> View {
         let blocks = [(1, hash.to_owned())].into();
-        View { writes: [7].into(), blocks, is_own: true, is_linearizable: false }
+        View { writes: [7].into(), blocks, is_own: true, ..View::default() }
     }
 
     /// Returns a judge to whom node 0 has shown a block with the write 7.
@@ -318,6 +413,47 @@ mod tests {
         assert!(judge.breaches.is_empty());
         judge.on_counter(at(5), 2, at(5), ("the nonce", 3));
         assert!(judge.breaches.contains_key(&Rule::BACKWARDS));
+    }
+
+    #[test]
+    fn an_old_answer_must_say_so_even_if_its_node_is_not_ready() {
+        for (seems_current, expected) in [(true, &[Rule::UNMARKED][..]), (false, &[])] {
+            let read = Some(View { seems_current, ..View::default() });
+            let visit = Visit { read, ..miss(false, false) };
+            assert_eq!(verdict(&mut judge(), 1, &visit, &[1]), expected);
+        }
+    }
+
+    #[test]
+    fn a_final_payment_is_neither_denied_nor_asked_for_again() {
+        let absent = |words: &str, is_marked| Standing::Absent { words: words.into(), is_marked };
+        for (standing, expected) in [
+            (Standing::Final, &[][..]),
+            (absent("not found", true), &[]),
+            (Standing::Unknown { words: "no quorum: try again later".into() }, &[]),
+            (absent("not found", false), &[Rule::UNMARKED]),
+            (absent("not found: submit it again", true), &[Rule::TEMPTING]),
+            (Standing::Unknown { words: "no quorum: pay again".into() }, &[Rule::TEMPTING]),
+        ] {
+            let mut judge = judge();
+            judge.on_standing(at(1), 1, at(1), &standing);
+            assert!(judge.breaches.keys().eq(expected), "{standing:?}");
+        }
+    }
+
+    #[test]
+    fn a_request_id_has_one_transaction_unless_a_loss_was_accepted() {
+        let mut judge = judge();
+        judge.on_request(at(1), 0, at(1), (5, "a"));
+        judge.on_request(at(1), 1, at(1), (5, "a"));
+        judge.on_request(at(1), 1, at(1), (6, "b"));
+        judge.accept_loss();
+        judge.resume(at(2));
+        judge.on_request(at(2), 0, at(1), (5, "a"));
+        judge.on_request(at(3), 1, at(3), (5, "c"));
+        assert!(judge.breaches.is_empty());
+        judge.on_request(at(4), 2, at(4), (5, "d"));
+        assert!(judge.breaches.keys().eq(&[Rule::REPEATED]));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! What a seed draws: a setting, and the steps that follow the founding.
 //!
 //! Each seed turns on only some kinds of fault, so that rare combinations of those come up often.
-//! No plan destroys every copy of the data.
+//! No plan destroys every copy of the data. Half of the plans begin with old data, and some of those
+//! replace every machine first.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -11,6 +12,12 @@ use super::dice::Dice;
 const MAX_MEMBERS: usize = 7;
 /// The number of nodes that hold each shard.
 const REPLICAS: usize = 3;
+/// The most members that are replaced in turn. More would only take longer.
+const MAX_RENEWED: usize = 4;
+/// The narrowest link over which old data moves in a few seconds, in kbit/s.
+const WIDE_ENOUGH: u32 = 10_000;
+/// Tells the dice of a seed's past from those of its faults.
+const PAST: u64 = 1 << 40;
 const YEAR_SECONDS: i64 = 365 * 24 * 3600;
 
 /// How a workload is replicated.
@@ -27,6 +34,8 @@ pub(crate) enum Founding {
     Ticket,
     /// By one validator, to which the others are elected.
     Elections,
+    /// By one validator of a ledger, after which coins are staked for the others.
+    Stakes,
     Settings,
     /// By settings, which differ on this node at first.
     MistypedSettings(usize),
@@ -44,9 +53,39 @@ pub(crate) struct Setting {
     pub(crate) released: Option<usize>,
     /// The rate of the links between nodes, in kbit/s, if they are narrow.
     pub(crate) narrow: Option<u32>,
+    /// Whether the first nodes get past an election and a snapshot before the others join.
+    pub(crate) is_aged: bool,
+    pub(crate) has_fees: bool,
+    /// The node that keeps no old blocks.
+    pub(crate) pruning: Option<usize>,
 }
 
 impl Setting {
+    /// Returns a young setting in which all nodes vote.
+    const fn plain(workload: &'static str, family: Family, nodes: usize) -> Self {
+        Self {
+            workload,
+            family,
+            nodes,
+            voters: nodes,
+            founding: Founding::Ticket,
+            released: None,
+            narrow: None,
+            is_aged: false,
+            has_fees: false,
+            pruning: None,
+        }
+    }
+
+    pub(crate) fn is_ledger(&self) -> bool {
+        self.workload == "ledger"
+    }
+
+    /// Returns the fewest voters that go on without one of them.
+    pub(crate) fn enough_voters(&self) -> usize {
+        if self.family == Family::Simplex { 4 } else { 3 }
+    }
+
     pub(crate) const fn is_cluster(&self) -> bool {
         matches!(self.founding, Founding::Settings | Founding::MistypedSettings(_))
     }
@@ -152,6 +191,8 @@ pub(crate) enum Step {
         old: usize,
         new: usize,
     },
+    /// A validator is lost for good with the wallet that has staked for it. The others expel it.
+    Vanish(usize),
     /// Starts a store, map or broker over from its own backup, at this node.
     Rewind(usize),
     /// The governor schedules rules that no release has.
@@ -182,15 +223,17 @@ impl Plan {
     /// Draws a plan for one of the named workloads.
     pub(crate) fn draw(seed: u64, workloads: &[(&'static str, Family)]) -> Self {
         let mut dice = Dice::new(seed);
-        let setting = draw_setting(&mut dice, workloads);
+        let mut past = Dice::new(seed ^ PAST);
+        let setting = draw_past(&mut past, draw_setting(&mut dice, workloads));
         let mut planner = Planner::new(dice, setting);
+        let opening = planner.opening(&mut past);
         let faults = planner.faults();
-        let count = 2 + planner.dice.below(3);
+        let count = (2 + planner.dice.below(3)).saturating_sub(opening.len()).max(1);
         let steps = (1..=count).flat_map(|number| match planner.dice.one_in(4) {
             true => planner.procedure(),
             false => vec![Step::Trouble(planner.trouble(&faults, number == count))],
         });
-        let mut steps: Vec<Step> = steps.collect();
+        let mut steps: Vec<Step> = opening.into_iter().chain(steps).collect();
         if !matches!(steps.last(), Some(Step::Trouble(Trouble { healing: Healing::Never, .. }))) {
             steps.extend(planner.old_copy().map(Step::Trouble));
         }
@@ -198,7 +241,8 @@ impl Plan {
             setting.released.filter(|node| planner.members.contains(node)).map(Step::Restart),
         );
         let is_narrow = planner.dice.one_in(4) && setting.released.is_none();
-        let narrow = is_narrow.then(|| planner.dice.pick(&[1000, 2000, 10_000]));
+        let least = if setting.is_aged { WIDE_ENOUGH } else { 0 };
+        let narrow = is_narrow.then(|| planner.dice.pick(&[1000, 2000, WIDE_ENOUGH]).max(least));
         Self { seed, setting: Setting { narrow, ..setting }, steps, exercises: Vec::new() }
     }
 
@@ -210,9 +254,7 @@ impl Plan {
         let (workload, family) = workloads[(seed % workloads.len() as u64) as usize];
         let mut dice = Dice::new(seed);
         let nodes = 3 + dice.below(2);
-        let founding = Founding::Ticket;
-        let setting =
-            Setting { workload, family, nodes, voters: 3, founding, released: None, narrow: None };
+        let setting = Setting { voters: 3, ..Setting::plain(workload, family, nodes) };
         let choices = [NewDisk, Replace, Resize, Resize, Rewind, LoseTwo];
         let exercises = (0..4).map(|_| dice.pick(&choices)).collect();
         Self { seed, setting, steps: Vec::new(), exercises }
@@ -250,7 +292,19 @@ fn draw_setting(dice: &mut Dice, workloads: &[(&'static str, Family)]) -> Settin
         3..6 if has_validators => Founding::Elections,
         _ => Founding::Ticket,
     };
-    Setting { workload, family, nodes, voters, founding, released, narrow: None }
+    Setting { voters, founding, released, ..Setting::plain(workload, family, nodes) }
+}
+
+/// Draws a setting's age, and a ledger's terms. A cluster's settings have no terms.
+fn draw_past(dice: &mut Dice, setting: Setting) -> Setting {
+    let is_current = setting.released.is_none();
+    let has_terms = setting.is_ledger() && !setting.is_cluster() && is_current;
+    let is_aged = dice.one_in(2);
+    let may_prune = is_aged && is_current && setting.family == Family::Simplex && setting.nodes > 1;
+    let pruning = (may_prune && dice.one_in(3)).then(|| dice.below(setting.nodes));
+    let has_fees = has_terms && dice.one_in(2);
+    let founding = if has_terms && dice.one_in(2) { Founding::Stakes } else { setting.founding };
+    Setting { founding, is_aged, has_fees, pruning, ..setting }
 }
 
 /// Draws steps, and follows who is a member after each.
@@ -265,6 +319,22 @@ struct Planner {
 impl Planner {
     fn new(dice: Dice, setting: Setting) -> Self {
         Self { dice, setting, members: (0..setting.nodes).collect(), next: setting.nodes }
+    }
+
+    /// Sometimes draws steps that come before all faults, while each voter still has its vote.
+    fn opening(&mut self, dice: &mut Dice) -> Vec<Step> {
+        let Setting { nodes, voters, founding, is_aged, released, .. } = self.setting;
+        let has_spare = voters >= self.setting.enough_voters();
+        if founding == Founding::Stakes && has_spare && !dice.one_in(3) {
+            return vec![Step::Vanish(self.members.remove(dice.below(voters)))];
+        }
+        if !is_aged || released.is_some() || nodes > MAX_RENEWED || !dice.one_in(3) {
+            return Vec::new();
+        }
+        if has_spare && dice.one_in(2) {
+            return (0..nodes).map(Step::NewDisk).collect();
+        }
+        (0..nodes).flat_map(|node| self.replacement(node)).collect()
     }
 
     /// Draws the kinds of fault that are on. The last release gets only those that it survives.
@@ -293,29 +363,30 @@ impl Planner {
         let is_simplex = self.setting.family == Family::Simplex;
         let is_current = self.setting.released.is_none();
         let least = if is_simplex { 1 } else { REPLICAS };
-        let mut steps = Vec::new();
-        let last = match self.dice.below(6) {
+        let step = match self.dice.below(6) {
             0 if is_current && self.keeps_a_copy(&[node].into()) => Step::NewDisk(node),
             1 if self.members.len() < MAX_MEMBERS => Step::Add(self.add()),
             2 if self.members.len() > least => {
                 self.members.retain(|member| *member != node);
                 Step::Remove(node)
             }
-            3 => {
-                // A map lets a node go only if one stays for each replica.
-                let is_wide =
-                    self.setting.family == Family::Shards && !self.setting.has_lone_shards();
-                while is_wide && self.members.len() < REPLICAS {
-                    steps.push(Step::Add(self.add()));
-                }
-                self.members.retain(|member| *member != node);
-                Step::Replace { old: node, new: self.add() }
-            }
+            3 => return self.replacement(node),
             4 if !is_simplex => Step::Rewind(node),
             4 if is_current && !self.setting.is_cluster() => Step::UnknownRules,
             _ => Step::Restart(node),
         };
-        steps.push(last);
+        vec![step]
+    }
+
+    fn replacement(&mut self, old: usize) -> Vec<Step> {
+        let mut steps = Vec::new();
+        // A map lets a node go only if one stays for each replica.
+        let is_wide = self.setting.family == Family::Shards && !self.setting.has_lone_shards();
+        while is_wide && self.members.len() < REPLICAS {
+            steps.push(Step::Add(self.add()));
+        }
+        self.members.retain(|member| *member != old);
+        steps.push(Step::Replace { old, new: self.add() });
         steps
     }
 
@@ -431,13 +502,32 @@ mod tests {
         let text: String = plans().map(|plan| plan.to_string()).collect();
         let words = "ledger store map Ticket Elections MistypedSettings Kill Pause Cut Clock(- \
             FullDisk LostDisk RestoredDisk FlippedBit KeyTwice Soon Late Never Restart NewDisk Add \
-            Remove Replace Rewind UnknownRules OldCopy FirstCopy";
+            Remove Replace Rewind UnknownRules OldCopy FirstCopy Stakes Vanish";
         words.split(' ').for_each(|word| assert!(text.contains(word), "no plan has {word}"));
         let sizes: BTreeSet<usize> = plans().map(|plan| plan.setting.nodes).collect();
         assert!(sizes.into_iter().eq(1..=7));
         assert!(plans().any(|plan| plan.setting.voters < plan.setting.nodes));
         assert!(plans().any(|plan| plan.setting.released.is_some()));
         assert!(plans().any(|plan| plan.setting.narrow.is_some()));
+        assert!(plans().any(|plan| plan.setting.has_fees));
+        assert!(plans().any(|plan| plan.setting.pruning.is_some()));
+    }
+
+    #[test]
+    fn each_workload_is_aged_and_then_loses_every_first_disk() {
+        let renews = |plan: &Plan, node: usize| {
+            let mut opening = plan.steps.iter().take(plan.setting.nodes);
+            opening.any(
+                |step| matches!(step, Step::NewDisk(old) | Step::Replace { old, .. } if *old == node),
+            )
+        };
+        for (workload, _) in WORKLOADS {
+            let aged = plans().filter(|plan| plan.setting.is_aged);
+            let aged: Vec<_> = aged.filter(|plan| plan.setting.workload == workload).collect();
+            assert!(aged.len() > 50, "{} plans age a {workload}", aged.len());
+            let mut large = aged.iter().filter(|plan| plan.setting.nodes == MAX_RENEWED);
+            assert!(large.any(|plan| (0..MAX_RENEWED).all(|node| renews(plan, node))));
+        }
     }
 
     #[test]
@@ -476,6 +566,7 @@ mod tests {
                 let is_sound = match step {
                     Step::Add(node) => members.insert(*node),
                     Step::Remove(node) => members.remove(node),
+                    Step::Vanish(node) => members.remove(node) && plan.setting.voters >= 4,
                     Step::Replace { old, new } => members.remove(old) && members.insert(*new),
                     Step::Restart(node) | Step::Rewind(node) => members.contains(node),
                     Step::NewDisk(node) => members.contains(node) && members.len() > 1,

@@ -73,8 +73,7 @@ impl Run {
 
     /// Stops a node if `drain` allows it. Among enough sound voters, it must come to allow it.
     pub(super) fn drain(&mut self, node: usize) -> Result<bool> {
-        let enough = if self.is_simplex() { 4 } else { 3 };
-        if self.voters()?.len() >= enough {
+        if self.voters()?.len() >= self.plan.setting.enough_voters() {
             self.until(|run| {
                 ensure!(run.may_stop(node)?, "all members serve, but node {node} may never stop");
                 Ok(())

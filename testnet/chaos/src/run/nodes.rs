@@ -43,6 +43,9 @@ impl Run {
         if let Some(key) = self.workload.listener() {
             settings += &format!("{key} = '127.0.0.1:{}'\n", machine.api.listener_port);
         }
+        if self.plan.setting.pruning == Some(node) {
+            settings += "groups.archive = false\n";
+        }
         if self.plan.setting.is_cluster() {
             let founders: Vec<_> = (0..self.plan.setting.voters).map(|n| format!("n{n}")).collect();
             settings += &format!(
@@ -112,7 +115,14 @@ impl Run {
     /// Notes that a node's disk can't be counted on.
     pub(super) fn write_off(&mut self, node: usize) {
         self.damaged.insert(node);
-        self.clients.record().judge.set_held(node, BTreeSet::new());
+        self.discard_copy(node);
+    }
+
+    /// Notes that a node's copy is gone or about to go, and that nobody has promised to save it.
+    pub(super) fn discard_copy(&self, node: usize) {
+        let judge = &mut self.clients.record().judge;
+        judge.set_held(node, BTreeSet::new());
+        judge.books.release(node);
     }
 
     /// Returns what a node says of the workload, which is `null` if it has no copy.

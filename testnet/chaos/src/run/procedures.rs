@@ -1,6 +1,6 @@
 //! The procedures of the guides: founding, and changing members.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 use anyhow::{Result, ensure};
 
@@ -34,10 +34,7 @@ impl Run {
         }
         match setting.founding {
             Founding::Ticket => self.found_by_ticket(setting.voters)?,
-            Founding::Elections => {
-                self.found_by_ticket(1)?;
-                (1..setting.voters).try_for_each(|node| self.elect(Some(node), None))?;
-            }
+            Founding::Elections | Founding::Stakes => self.found_by_ticket(1)?,
             Founding::Settings => {}
             Founding::MistypedSettings(node) => {
                 if self.works_within(NOTICE / 5) {
@@ -51,12 +48,13 @@ impl Run {
         if self.ticket.is_empty() {
             self.settle()?;
             self.ticket = self.must(0, &self.line("ticket", ""))?;
+            self.age()?;
         }
         Ok(())
     }
 
     fn found_by_ticket(&mut self, voters: usize) -> Result<()> {
-        self.ticket = self.must(0, &self.workload.create(voters))?;
+        self.ticket = self.must(0, &self.workload.create(&self.plan.setting, voters))?;
         if self.is_simplex() {
             // A group that waits for its founders doesn't keep their nodes from being ready.
             self.clients.record().judge.suspend();
@@ -72,7 +70,19 @@ impl Run {
             self.ticket = self.must(0, &self.line("ticket", ""))?;
             self.take_first_copy()?;
         }
-        (voters..self.machines.len()).try_for_each(|node| self.join(node, ""))
+        let setting = self.plan.setting;
+        // A second validator's election comes before the snapshot, and all others after it.
+        let early = if setting.is_aged { voters.max(setting.voters.min(2)) } else { setting.nodes };
+        self.grow(voters..early)?;
+        self.age()?;
+        self.grow(early..setting.nodes)
+    }
+
+    /// Has nodes join that aren't founders, and elects those that are to vote.
+    fn grow(&mut self, nodes: Range<usize>) -> Result<()> {
+        nodes.clone().try_for_each(|node| self.join(node, ""))?;
+        let mut voters = nodes.start..nodes.end.min(self.plan.setting.voters);
+        voters.try_for_each(|node| self.elect(Some(node), None))
     }
 
     pub(super) fn join(&mut self, node: usize, flags: &str) -> Result<()> {
@@ -82,32 +92,48 @@ impl Run {
         Ok(())
     }
 
-    /// Has the validators vote until a node has become one, or has ceased to be one, or both.
-    fn elect(&mut self, new: Option<usize>, old: Option<usize>) -> Result<()> {
+    /// Makes a node a validator, or ends another's time as one, or both.
+    pub(super) fn elect(&mut self, new: Option<usize>, old: Option<usize>) -> Result<()> {
+        if self.plan.setting.founding == Founding::Stakes {
+            return self.move_stakes(new, old);
+        }
         let line = match [new, old].map(|node| Some(&self.machines[node?].peer)) {
             [Some(new), Some(old)] => format!("group elect {NAME} {new} --replace {old}"),
             [Some(new), None] => format!("group elect {NAME} {new}"),
             [None, Some(old)] => format!("group expel {NAME} {old}"),
             [None, None] => return Ok(()),
         };
-        let knows = |run: &Self, node: usize| {
-            run.voters_at(node).is_ok_and(|voters| {
-                new.is_none_or(|new| voters.contains(&new))
-                    && old.is_none_or(|old| !voters.contains(&old))
-            })
-        };
+        self.vote(&line, new, old)
+    }
+
+    /// Has the validators run a command until every member knows of the change.
+    pub(super) fn vote(
+        &mut self,
+        line: &str,
+        new: Option<usize>,
+        old: Option<usize>,
+    ) -> Result<()> {
         self.count("elections");
         self.until(|run| {
             let attached = run.clients.attached();
+            let mut said = String::new();
             for voter in run.voters()?.into_iter().filter(|voter| attached.contains(voter)) {
-                if !knows(run, voter) {
-                    run.attempt(voter, &line)?;
+                if !run.knows(voter, new, old) {
+                    said = run.attempt(voter, line)?.errors;
                 }
             }
             let is_known =
-                clock::wait(NOTICE / 10, || attached.iter().all(|node| knows(run, *node)));
-            ensure!(is_known, "`aether {line}` doesn't take effect at every member");
+                clock::wait(NOTICE / 10, || attached.iter().all(|node| run.knows(*node, new, old)));
+            ensure!(is_known, "`aether {line}` doesn't take effect at every member: {said}");
             Ok(())
+        })
+    }
+
+    /// Whether a node knows that one node has become a validator, and that another is none.
+    pub(super) fn knows(&self, node: usize, new: Option<usize>, old: Option<usize>) -> bool {
+        self.voters_at(node).is_ok_and(|voters| {
+            new.is_none_or(|new| voters.contains(&new))
+                && old.is_none_or(|old| !voters.contains(&old))
         })
     }
 
@@ -205,9 +231,31 @@ impl Run {
     /// Switches a former member off for good.
     fn retire(&mut self, node: usize) -> Result<()> {
         self.members.remove(&node);
+        if self.is_simplex() && self.machines[node].is_running() {
+            self.leave(node)?;
+        }
         self.stop(node)?;
         self.clients.record().judge.set_held(node, [].into());
         Ok(())
+    }
+
+    /// Has a node leave a ledger or chain. It may refuse until another node has its history.
+    fn leave(&mut self, node: usize) -> Result<()> {
+        self.clients.detach(node);
+        let has_heir = !self.archives().is_empty();
+        if !has_heir {
+            self.discard_copy(node);
+        }
+        let line = self.line("leave", if has_heir { "" } else { "--force" });
+        self.until(|run| {
+            let reply = run.attempt(node, &line)?;
+            ensure!(
+                reply.is_ok() || !run.has_copy(node),
+                "node {node} can't leave: {}",
+                reply.errors
+            );
+            Ok(())
+        })
     }
 
     /// Starts over from a backup of a store, a map or the broker, on nodes that have their data.

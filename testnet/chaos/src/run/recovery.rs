@@ -30,7 +30,8 @@ const HESITATION: Duration = Duration::from_secs(4);
 type Standing = BTreeMap<Advice, (Duration, u32)>;
 
 impl Run {
-    /// Follows advice until every member serves, and checks that each has all writes.
+    /// Follows advice until every member serves, and checks that each has all writes, and that
+    /// the history is still there.
     pub(super) fn settle(&mut self) -> Result<()> {
         let mut since = now();
         let mut consulted = since;
@@ -42,14 +43,18 @@ impl Run {
                 }
                 consulted = now();
             }
-            run.check_service(since)
+            run.check_service(since)?;
+            // A node may find damage only when it reads old blocks, and have advice then.
+            run.hear_histories()
         });
         settled.context(Rule::STUCK)?;
         self.clients.note("all members serve".to_owned());
         self.damaged.clear();
         self.clients.record().judge.resume(now());
         let due = self.clients.record().judge.due();
-        self.members.clone().into_iter().try_for_each(|node| self.audit(node, &due))
+        self.members.clone().into_iter().try_for_each(|node| self.audit(node, &due))?;
+        self.expect_history_kept();
+        Ok(())
     }
 
     fn check_service(&self, since: Duration) -> Result<()> {
@@ -157,7 +162,7 @@ impl Run {
             Remedy::Join => self.rejoin(node, line),
             Remedy::Resync | Remedy::Forget => {
                 self.clients.detach(node);
-                self.clients.record().judge.set_held(node, BTreeSet::new());
+                self.discard_copy(node);
                 let reply = self.attempt(node, line)?;
                 if remedy == Remedy::Forget {
                     return self.rejoin(node, &self.line("join", "TICKET"));
@@ -262,7 +267,7 @@ impl Run {
         self.clients.detach(node);
         let mut reply = self.attempt(node, &line)?;
         if self.is_simplex() && !reply.is_ok() && reply.errors.contains("--force") {
-            self.clients.record().judge.set_held(node, BTreeSet::new());
+            self.discard_copy(node);
             reply = self.attempt(node, &format!("{line} --force"))?;
         }
         self.serve(node);

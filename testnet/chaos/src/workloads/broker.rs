@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use serde_json::json;
 
-use super::{NAME, Workload};
+use super::{BULK, NAME, Workload};
 use crate::{
     http::{Api, list},
-    proto::{laws::View, plan::Family},
+    proto::{
+        laws::View,
+        plan::{Family, Setting},
+    },
 };
 
 pub(super) struct Broker;
@@ -26,7 +29,7 @@ impl Workload for Broker {
         format!("queue {verb}")
     }
 
-    fn create(&self, voters: usize) -> String {
+    fn create(&self, _setting: &Setting, voters: usize) -> String {
         format!("queue create --members {voters}")
     }
 
@@ -37,6 +40,11 @@ impl Workload for Broker {
     fn write(&self, api: Api, write: u64) -> Result<View> {
         api.post("/v1/tasks", &json!({ "queue": NAME, "payload": { "text": write.to_string() } }))?;
         Ok(View { writes: [write].into(), ..View::default() })
+    }
+
+    fn age(&self, api: Api) -> Result<()> {
+        let task = json!({ "queue": "old", "payload": { "text": "x".repeat(BULK) } });
+        api.post("/v1/tasks", &task).map(drop)
     }
 
     fn read(&self, api: Api, _asked: &BTreeSet<u64>) -> Result<View> {

@@ -1,22 +1,29 @@
 //! A ledger. A write pays a coin to an address that ends with its number.
 //!
-//! Transactions are made as `docs/guides/payments.md` describes them.
+//! Other accounts make requests with ids, hold coins in escrow, and stake for validators.
+
+mod history;
+mod signing;
 
 use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicU8, Ordering},
 };
 
-use anyhow::{Context as _, Result, ensure};
-use bech32::{Bech32m, Hrp};
+use anyhow::{Context as _, Result};
 use ciborium::{Value, cbor};
 use data_encoding::HEXLOWER;
-use ed25519_dalek::{Signer as _, SigningKey};
 
-use super::{NAME, Payments, Workload};
+pub(crate) use self::history::read_export;
+use self::signing::{Terms, address, node_key, raw_address, spell};
+use super::{BULK, NAME, Payments, Workload, at_once};
 use crate::{
-    http::{Api, list, number, status_of, text},
-    proto::{laws::View, plan::Family},
+    http::{Api, list, number, text},
+    proto::{
+        books::Telling,
+        laws::{Standing, View},
+        plan::{Family, Founding, Setting},
+    },
 };
 
 /// Accounts pay in turn, so that a payment of unknown outcome holds up no other.
@@ -24,6 +31,17 @@ const PAYERS: u8 = 128;
 const GOVERNOR: u8 = PAYERS;
 /// The account of the client that changes nodes.
 const ROAMER: u8 = GOVERNOR + 1;
+/// The account that makes requests with ids.
+const BUYER: u8 = ROAMER + 1;
+/// The account that the buyer pays, and that owns all stakes.
+const SELLER: u8 = BUYER + 1;
+/// The coins with which each account begins.
+const FUNDS: u64 = 1_000_000_000;
+/// The filling of a large call, in bytes. A whole call may have 32 KiB.
+const LARGE: usize = 31 << 10;
+const MANY_PAYEES: u8 = u8::MAX;
+/// The start of the year 2100, in milliseconds since 1970.
+const FAR_END: u64 = 4_102_444_800_000;
 static TURN: AtomicU8 = AtomicU8::new(0);
 
 pub(super) struct Ledger;
@@ -41,29 +59,46 @@ impl Workload for Ledger {
         if verb == "join" { "ledger join".to_owned() } else { format!("ledger {verb} {NAME}") }
     }
 
-    fn create(&self, voters: usize) -> String {
-        let funds = funds(1000).join(" --fund ");
+    fn create(&self, setting: &Setting, voters: usize) -> String {
+        let funds = funds(FUNDS).join(" --fund ");
         let governor = address(GOVERNOR);
-        format!("ledger init {NAME} --validators {voters} --governor {governor} --fund {funds}")
+        let validators = match setting.founding {
+            Founding::Stakes => format!("--staked-by {} --term 1s", address(SELLER)),
+            _ => format!("--validators {voters}"),
+        };
+        let fees = if setting.has_fees { "--fee 2 --fee-per-byte 1" } else { "" };
+        format!("ledger init {NAME} {validators} {fees} --governor {governor} --fund {funds}")
     }
 
     fn settings(&self, is_mistyped: bool) -> String {
-        format!("ledgers = [{NAME:?}]\naccounts = {:?}", funds(1000 + u64::from(is_mistyped)))
+        format!("ledgers = [{NAME:?}]\naccounts = {:?}", funds(FUNDS + u64::from(is_mistyped)))
     }
 
     fn write(&self, api: Api, write: u64) -> Result<View> {
-        let id = ledger_id(api)?;
-        let payer = TURN.fetch_add(1, Ordering::Relaxed) % PAYERS;
-        submit(api, &id, payer, local_nonce(api, payer)?, &payment(write)?)?;
+        Terms::ask(api)?.call(next_payer(), None, &payment(payee(write), 1)?)?;
         Ok(View { writes: [write].into(), is_own: true, ..View::default() })
     }
 
+    /// One payment has many payees, which fill the state. The others fill only blocks, with a field
+    /// that the ledger ignores, which is much less work for the nodes.
+    fn age(&self, api: Api) -> Result<()> {
+        let terms = Terms::ask(api)?;
+        at_once(1 + BULK.div_ceil(LARGE), |index| {
+            let (payees, filling) = if index == 0 { (MANY_PAYEES, 0) } else { (1, LARGE) };
+            let to = (0..payees)
+                .map(|payee| (Value::Bytes([[7; 30].as_slice(), &[0, payee]].concat()), 2));
+            let to: Vec<_> = to.collect();
+            let filling = Value::Bytes(vec![0; filling]);
+            let call = cbor!({ "pay" => { "token" => null, "to" => to, "filling" => filling } })?;
+            terms.call(next_payer(), None, &call).map(drop)
+        })
+    }
+
     fn read(&self, api: Api, _asked: &BTreeSet<u64>) -> Result<View> {
-        let mut view = View { is_own: true, ..View::default() };
-        // The list of balances is local, but no older than a balance that was read before it.
+        // The list of balances is no older than a balance that was read before it.
         let path = format!("/v1/ledgers/{NAME}/accounts/{}?deadline_seconds=0.5", spell(&payee(0)));
-        view.is_linearizable = api.get(&path).is_ok();
-        view.writes = paid(api)?;
+        let is_linearizable = api.ask(&path).and_then(|answer| answer.current()).is_ok();
+        let mut view = View { is_linearizable, ..paid(api)? };
         for block in list(&api.get(&format!("/v1/ledgers/{NAME}/blocks?limit=8"))?["blocks"])? {
             view.blocks.insert(number(&block["height"])?, text(&block["id"])?.to_owned());
         }
@@ -74,10 +109,38 @@ impl Workload for Ledger {
         Some(self)
     }
 
+    fn tell(&self, api: Api) -> Result<Vec<Telling>> {
+        Ok(vec![
+            history::blocks(api)?,
+            history::statement(api, "the buyer's statement", BUYER)?,
+            history::statement(api, "the seller's statement", SELLER)?,
+        ])
+    }
+
+    fn peruse(&self, api: Api) -> Result<usize> {
+        let account = format!("accounts/{}", address(ROAMER));
+        let row = HEXLOWER.encode(&[b"a".as_slice(), &raw_address(ROAMER)].concat());
+        let paths = [
+            format!("{account}/nonce"),
+            format!("{account}/proof"),
+            format!("{account}/payments?limit=1"),
+            account,
+            format!("rows/{row}/proof?fresh=true"),
+            "escrows".to_owned(),
+            "blocks?limit=1".to_owned(),
+        ];
+        for path in &paths {
+            api.ask(&format!("/v1/ledgers/{NAME}/{path}"))?
+                .ensure_success()
+                .context(path.clone())?;
+        }
+        Ok(paths.len())
+    }
+
     fn schedule_rules(&self, api: Api, version: u8) -> Result<()> {
         let height = number(&api.get(&format!("/v1/ledgers/{NAME}"))?["height"])? + 20;
         let call = cbor!({ "upgrade" => { "rules" => version, "height" => height } })?;
-        submit(api, &ledger_id(api)?, GOVERNOR, local_nonce(api, GOVERNOR)?, &call).map(drop)
+        Terms::ask(api)?.call(GOVERNOR, None, &call).map(drop)
     }
 
     fn time(&self, api: Api) -> Option<u64> {
@@ -88,44 +151,84 @@ impl Workload for Ledger {
 
 impl Payments for Ledger {
     fn nonce(&self, api: Api) -> Result<u64> {
-        number(&api.get(&format!("/v1/ledgers/{NAME}/accounts/{}", address(ROAMER)))?["nonce"])
+        Ok(busy_account(api)?.1)
     }
 
     fn pay(&self, api: Api, nonce: u64, write: u64) -> Result<String> {
-        submit(api, &ledger_id(api)?, ROAMER, nonce, &payment(write)?)
+        Terms::ask(api)?.submit(ROAMER, nonce, None, &payment(payee(write), 1)?)
     }
 
-    fn has_receipt(&self, api: Api, id: &str) -> Result<bool> {
-        match api.get(&format!("/v1/ledgers/{NAME}/transactions/{id}")) {
-            Ok(answer) => Ok(answer["standing"] == "final"),
-            // A node that hasn't joined yet lacks the whole ledger, and says so with 404 too.
-            Err(error) if status_of(&error) == Some(404) && error.to_string().contains(id) => {
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        }
+    fn standing(&self, api: Api, id: &str) -> Result<Standing> {
+        let answer = api.ask(&format!("/v1/ledgers/{NAME}/transactions/{id}"))?;
+        let words = answer.words();
+        // A node that hasn't joined yet lacks the whole ledger, and says so with 404 too.
+        let is_absent = answer.status == 200 || answer.status == 404 && words.contains(id);
+        Ok(match answer.json() {
+            Ok(transaction) if transaction["standing"] == "final" => Standing::Final,
+            _ if is_absent => Standing::Absent { words, is_marked: answer.is_marked },
+            _ => Standing::Unknown { words },
+        })
     }
 
     fn height(&self, api: Api) -> Result<u64> {
-        number(&api.get(&format!("/v1/ledgers/{NAME}/blocks?limit=1"))?["blocks"][0]["height"])
+        let page = api.ask(&format!("/v1/ledgers/{NAME}/blocks?limit=1"))?.current()?;
+        number(&page["blocks"][0]["height"])
     }
 }
 
-fn key(account: u8) -> SigningKey {
-    SigningKey::from_bytes(&[account; 32])
+/// Returns the address and the current nonce of an account that pays all the time.
+pub(crate) fn busy_account(api: Api) -> Result<(String, u64)> {
+    let account = address(ROAMER);
+    let state = api.ask(&format!("/v1/ledgers/{NAME}/accounts/{account}"))?.current()?;
+    Ok((account, number(&state["nonce"])?))
 }
 
-/// Encodes that the account needs one signature, of its one key.
-fn signers(account: u8) -> Vec<u8> {
-    [&[1, 1][..], key(account).verifying_key().as_bytes()].concat()
+/// Whether the buyer's request with this id is an escrow, and no payment.
+pub(crate) const fn is_escrow(id: u64) -> bool {
+    !id.is_multiple_of(3)
 }
 
-fn spell(address: &[u8]) -> String {
-    bech32::encode::<Bech32m>(Hrp::parse_unchecked("aeth"), address).expect("an address is short")
+/// Sends the buyer's request with an id, and returns the transaction by which the id took effect.
+/// `change` alters an argument, as a program does that computes it anew.
+pub(crate) fn order(api: Api, id: u64, change: u64) -> Result<String> {
+    let [buyer, seller] = [BUYER, SELLER].map(|account| Value::Bytes(raw_address(account)));
+    let call = match is_escrow(id) {
+        true => cbor!({ "hold" => {
+            "payer" => buyer, "payee" => seller, "arbiter" => null, "token" => null,
+            "amount" => id, "until" => FAR_END + change,
+        } })?,
+        false => payment(raw_address(SELLER), id + change)?,
+    };
+    Terms::ask(api)?.call(BUYER, Some(id), &call)
 }
 
-fn address(account: u8) -> String {
-    spell(&blake3::derive_key("aether 2026-12 ledger address v1", &signers(account)))
+/// Has the buyer release an escrow to the seller.
+pub(crate) fn settle(api: Api, escrow: &str) -> Result<()> {
+    let escrow = Value::Bytes(HEXLOWER.decode(escrow.as_bytes())?);
+    let call = cbor!({ "settle" => { "escrow" => escrow, "is_paid" => true } })?;
+    Terms::ask(api)?.call(BUYER, None, &call).map(drop)
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Staking {
+    Stake,
+    Unstake,
+    Redeem,
+}
+
+/// Changes the stake for a node, by a request with an id.
+pub(crate) fn change_stake(api: Api, change: Staking, peer: &str, id: u64) -> Result<()> {
+    let node = Value::Bytes(node_key(peer)?);
+    let call = match change {
+        Staking::Stake => cbor!({ "stake" => { "validator" => node, "coins" => 1 } }),
+        Staking::Unstake => cbor!({ "unstake" => { "validator" => node } }),
+        Staking::Redeem => cbor!({ "redeem" => { "validator" => node } }),
+    };
+    Terms::ask(api)?.call(SELLER, Some(id), &call?).map(drop)
+}
+
+fn next_payer() -> u8 {
+    TURN.fetch_add(1, Ordering::Relaxed) % PAYERS
 }
 
 /// Payees come after all other accounts in the list of balances.
@@ -134,54 +237,28 @@ fn payee(write: u64) -> Vec<u8> {
 }
 
 fn funds(coins: u64) -> Vec<String> {
-    (0..=ROAMER).map(|account| format!("{}={coins}", address(account))).collect()
+    (0..=SELLER).map(|account| format!("{}={coins}", address(account))).collect()
 }
 
-fn ledger_id(api: Api) -> Result<Vec<u8>> {
-    Ok(HEXLOWER.decode(text(&api.get(&format!("/v1/ledgers/{NAME}"))?["id"])?.as_bytes())?)
-}
-
-fn payment(write: u64) -> Result<Value> {
-    let payee = Value::Bytes(payee(write));
-    Ok(cbor!({ "pay" => { "token" => null, "to" => [[payee, 1]] } })?)
-}
-
-fn local_nonce(api: Api, account: u8) -> Result<u64> {
-    let state = api.get(&format!("/v1/ledgers/{NAME}/accounts/{}?local=true", address(account)))?;
-    number(&state["nonce"])
-}
-
-/// Sends a transaction, and returns its id once it is final.
-fn submit(api: Api, ledger: &[u8], account: u8, nonce: u64, call: &Value) -> Result<String> {
-    let mut encoded = Vec::new();
-    ciborium::into_writer(call, &mut encoded)?;
-    let mut bytes = signers(account);
-    bytes.extend(ledger.iter().take(4));
-    bytes.extend(nonce.to_be_bytes());
-    // There is no fee and no expiry.
-    bytes.extend([0; 16]);
-    bytes.extend(u16::try_from(encoded.len())?.to_be_bytes());
-    bytes.extend(encoded);
-    let id = blake3::derive_key("aether 2026-12 ledger transaction v1", &[ledger, &bytes].concat());
-    bytes.push(0);
-    bytes.extend(key(account).sign(&id).to_bytes());
-    let path = format!("/v1/ledgers/{NAME}/transactions?deadline_seconds=5");
-    let answer = api.send("POST", &path, &bytes)?;
-    ensure!(answer["standing"] == "final", "{answer}");
-    Ok(HEXLOWER.encode(&id))
+fn payment(payee: Vec<u8>, coins: u64) -> Result<Value> {
+    let payee = Value::Bytes(payee);
+    Ok(cbor!({ "pay" => { "token" => null, "to" => [[payee, coins]] } })?)
 }
 
 /// Returns the writes whose payee has exactly one coin.
-fn paid(api: Api) -> Result<BTreeSet<u64>> {
-    let mut writes = BTreeSet::new();
+fn paid(api: Api) -> Result<View> {
+    let mut view = View { is_own: true, seems_current: true, ..View::default() };
     let mut after = spell(&payee(0));
     loop {
-        let page = api.get(&format!("/v1/ledgers/{NAME}/accounts?after={after}"))?;
+        let answer = api.ask(&format!("/v1/ledgers/{NAME}/accounts?after={after}"))?;
+        view.seems_current &= !answer.is_marked;
+        let page = answer.json()?;
         for account in list(&page["accounts"])?.iter().filter(|account| account["coins"] == 1) {
             let (_, address) = bech32::decode(text(&account["address"])?)?;
-            writes.insert(u64::from_be_bytes(*address.last_chunk().context("a short address")?));
+            view.writes
+                .insert(u64::from_be_bytes(*address.last_chunk().context("a short address")?));
         }
-        let Some(next) = page["next"].as_str() else { return Ok(writes) };
+        let Some(next) = page["next"].as_str() else { return Ok(view) };
         next.clone_into(&mut after);
     }
 }

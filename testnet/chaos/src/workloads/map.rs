@@ -7,7 +7,10 @@ use anyhow::Result;
 use super::{NAME, Workload, store};
 use crate::{
     http::{Api, list, text},
-    proto::{laws::View, plan::Family},
+    proto::{
+        laws::View,
+        plan::{Family, Setting},
+    },
 };
 
 pub(super) struct Map;
@@ -29,7 +32,7 @@ impl Workload for Map {
         }
     }
 
-    fn create(&self, _voters: usize) -> String {
+    fn create(&self, _setting: &Setting, _voters: usize) -> String {
         format!("kv map create {NAME} --shards 4")
     }
 
@@ -39,6 +42,11 @@ impl Workload for Map {
 
     fn write(&self, api: Api, write: u64) -> Result<View> {
         store::put(api, &format!("/v1/shardmaps/{NAME}"), write)
+    }
+
+    /// Only one shard gets old.
+    fn age(&self, api: Api) -> Result<()> {
+        store::overwrite(api, &format!("/v1/shardmaps/{NAME}"))
     }
 
     fn read(&self, api: Api, _asked: &BTreeSet<u64>) -> Result<View> {

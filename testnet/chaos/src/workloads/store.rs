@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::Workload;
+use super::{BULK, Workload};
 use crate::{
     http::{Api, list, text},
-    proto::{laws::View, plan::Family},
+    proto::{
+        laws::View,
+        plan::{Family, Setting},
+    },
 };
 
 pub(super) struct Store;
@@ -25,7 +28,7 @@ impl Workload for Store {
         format!("kv {verb}")
     }
 
-    fn create(&self, voters: usize) -> String {
+    fn create(&self, _setting: &Setting, voters: usize) -> String {
         format!("kv create --members {voters}")
     }
 
@@ -35,6 +38,10 @@ impl Workload for Store {
 
     fn write(&self, api: Api, write: u64) -> Result<View> {
         put(api, "/v1/stores/default", write)
+    }
+
+    fn age(&self, api: Api) -> Result<()> {
+        overwrite(api, "/v1/stores/default")
     }
 
     fn read(&self, api: Api, _asked: &BTreeSet<u64>) -> Result<View> {
@@ -56,6 +63,13 @@ impl Workload for Store {
 pub(super) fn put(api: Api, path: &str, write: u64) -> Result<View> {
     api.send("PUT", &format!("{path}/keys/{write}"), write.to_string().as_bytes())?;
     Ok(View { writes: [write].into(), ..View::default() })
+}
+
+/// Gives a large value to a key that no write has, and deletes it, so that reads stay small.
+pub(super) fn overwrite(api: Api, path: &str) -> Result<()> {
+    let path = format!("{path}/keys/0");
+    api.send("PUT", &path, &vec![b'x'; BULK])?;
+    api.send("DELETE", &path, &[]).map(drop)
 }
 
 /// Reads all keys. One with a wrong value counts as missing.
