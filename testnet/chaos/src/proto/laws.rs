@@ -89,12 +89,12 @@ pub(crate) struct View {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Final,
-    /// The node answers that the transaction hasn't taken effect.
+    /// The node answers that the transaction is unknown, or was refused.
     Absent {
         words: String,
         is_marked: bool,
     },
-    /// The node gives no answer but these words.
+    /// The node doesn't know the outcome yet, or gives no answer but these words.
     Unknown {
         words: String,
     },

@@ -29,8 +29,8 @@ impl Run {
                 self.elect(None, Some(setting.voters - 1))?;
                 self.elect(Some(setting.voters - 1), None)?;
             }
-            // A node prunes the blocks before its second-latest snapshot.
-            let snapshots = if setting.pruning.is_some() { 2 } else { 1 };
+            // A ledger's node prunes the blocks before its second-latest snapshot.
+            let snapshots = if setting.pruning.is_some() && setting.is_ledger() { 2 } else { 1 };
             (0..snapshots).try_for_each(|_| self.pass_snapshot())?;
         } else {
             (0..PAST_LOG.div_ceil(BULK)).try_for_each(|_| self.write_bulk())?;

@@ -49,7 +49,9 @@ const CREATION: &str = concat!(
 /// The input of a large transaction, in bytes. A whole transaction may have 128 KiB.
 const LARGE: usize = 120 << 10;
 /// The code of the error by which a node says that it lacks blocks.
-const PRUNED: u64 = 4444;
+const PRUNED: i64 = 4444;
+/// The code of the error by which a node asks for a shorter range of logs.
+const TOO_MUCH: i64 = -32005;
 static TURN: AtomicU8 = AtomicU8::new(0);
 
 pub(super) struct Chain;
@@ -87,7 +89,7 @@ impl Workload for Chain {
     fn write(&self, api: Api, write: u64) -> Result<View> {
         // A node without the chain uses up no turn.
         deploy(api)?;
-        let receipt = pay_through_contract(api, write, 32)?;
+        let receipt = pay_through_contract(api, write)?;
         let hash = text(&receipt["blockHash"])?.to_owned();
         let blocks = [(quantity(&receipt["blockNumber"])?, hash)].into();
         Ok(View { writes: [write].into(), blocks, is_own: true, ..View::default() })
@@ -95,7 +97,11 @@ impl Workload for Chain {
 
     fn age(&self, api: Api) -> Result<()> {
         deploy(api)?;
-        at_once(BULK.div_ceil(LARGE), |_| pay_through_contract(api, 0, LARGE).map(drop))
+        pay_through_contract(api, 0)?;
+        at_once(BULK.div_ceil(LARGE), |_| {
+            let payer = next_payer();
+            submit(api, payer, nonce(api, payer)?, &payee(0), 0, &vec![0; LARGE]).map(drop)
+        })
     }
 
     fn read(&self, api: Api, asked: &BTreeSet<u64>) -> Result<View> {
@@ -129,18 +135,22 @@ impl Workload for Chain {
     fn tell(&self, api: Api) -> Result<Vec<Telling>> {
         let until = self.height(api)?;
         let mut telling = Telling::new("the contract's logs", 0, until);
-        let logs = loop {
-            let answer = post(api, &logs_request(telling.after, until))?.current()?;
-            if answer["error"]["code"] != PRUNED {
-                break result("eth_getLogs", &answer)?;
+        let mut ranges = vec![(0, until)];
+        // The latest blocks come first, so that the telling begins after the last gap.
+        while let Some((after, last)) = ranges.pop() {
+            let answer = post(api, &logs_request(after, last))?.current()?;
+            let code = &answer["error"]["code"];
+            if (*code == PRUNED || *code == TOO_MUCH) && last > after + 1 {
+                let middle = after.midpoint(last);
+                ranges.extend([(after, middle), (middle, last)]);
+            } else if *code == PRUNED {
+                telling.after = last;
+                break;
+            } else {
+                for log in list(&result("eth_getLogs", &answer)?)? {
+                    telling.add(quantity(&log["blockNumber"])?, log.to_string(), 1);
+                }
             }
-            telling.after += (until - telling.after).div_ceil(2);
-            if telling.after == until {
-                break json!([]);
-            }
-        };
-        for log in list(&logs)? {
-            telling.add(quantity(&log["blockNumber"])?, log.to_string(), 1);
         }
         if telling.is_whole() {
             let slot = json!([format!("0x{}", contract()), "0x0", format!("{until:#x}")]);
@@ -281,11 +291,14 @@ fn deploy(api: Api) -> Result<()> {
     Ok(())
 }
 
-/// Has the next payer call the contract with so many bytes of input, and returns the receipt.
-fn pay_through_contract(api: Api, write: u64, length: usize) -> Result<Value> {
-    let payer = TURN.fetch_add(1, Ordering::Relaxed) % PAYERS;
-    let mut input = HEXLOWER.decode(format!("{:0>64}", payee(write)).as_bytes())?;
-    input.resize(length, 0);
+fn next_payer() -> u8 {
+    TURN.fetch_add(1, Ordering::Relaxed) % PAYERS
+}
+
+/// Has the next payer call the contract, and returns the receipt.
+fn pay_through_contract(api: Api, write: u64) -> Result<Value> {
+    let payer = next_payer();
+    let input = HEXLOWER.decode(format!("{:0>64}", payee(write)).as_bytes())?;
     let receipt = submit(api, payer, nonce(api, payer)?, &contract(), 1, &input)?;
     ensure!(list(&receipt["logs"])?.len() == 1, "the contract has logged nothing");
     Ok(receipt)

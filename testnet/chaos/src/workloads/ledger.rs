@@ -79,17 +79,16 @@ impl Workload for Ledger {
         Ok(View { writes: [write].into(), is_own: true, ..View::default() })
     }
 
-    /// One payment has many payees, which fill the state. The others fill only blocks, with a field
-    /// that the ledger ignores, which is much less work for the nodes.
+    /// One payment has many payees, which fill the state. The others fill only blocks, with bytes
+    /// after their calls. By payees alone, a snapshot would take 200,000 events.
     fn age(&self, api: Api) -> Result<()> {
         let terms = Terms::ask(api)?;
+        let filled = terms.with_filling(LARGE);
         at_once(1 + BULK.div_ceil(LARGE), |index| {
-            let (payees, filling) = if index == 0 { (MANY_PAYEES, 0) } else { (1, LARGE) };
-            let to = (0..payees)
-                .map(|payee| (Value::Bytes([[7; 30].as_slice(), &[0, payee]].concat()), 2));
-            let to: Vec<_> = to.collect();
-            let filling = Value::Bytes(vec![0; filling]);
-            let call = cbor!({ "pay" => { "token" => null, "to" => to, "filling" => filling } })?;
+            let (terms, payees) = if index == 0 { (&terms, MANY_PAYEES) } else { (&filled, 1) };
+            let address = |payee| Value::Bytes([[7; 30].as_slice(), &[0, payee]].concat());
+            let to: Vec<_> = (0..payees).map(|payee| (address(payee), 2)).collect();
+            let call = cbor!({ "pay" => { "token" => null, "to" => to } })?;
             terms.call(next_payer(), None, &call).map(drop)
         })
     }
@@ -161,10 +160,11 @@ impl Payments for Ledger {
     fn standing(&self, api: Api, id: &str) -> Result<Standing> {
         let answer = api.ask(&format!("/v1/ledgers/{NAME}/transactions/{id}"))?;
         let words = answer.words();
+        let standing = answer.json().map(|found| found["standing"].clone()).unwrap_or_default();
         // A node that hasn't joined yet lacks the whole ledger, and says so with 404 too.
-        let is_absent = answer.status == 200 || answer.status == 404 && words.contains(id);
-        Ok(match answer.json() {
-            Ok(transaction) if transaction["standing"] == "final" => Standing::Final,
+        let is_absent = standing == "refused" || answer.status == 404 && words.contains(id);
+        Ok(match standing.as_str() {
+            Some("final") => Standing::Final,
             _ if is_absent => Standing::Absent { words, is_marked: answer.is_marked },
             _ => Standing::Unknown { words },
         })

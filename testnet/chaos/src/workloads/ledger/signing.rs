@@ -58,6 +58,8 @@ pub(super) struct Terms {
     id: Vec<u8>,
     fee: u64,
     fee_per_byte: u64,
+    /// The number of zeros after each call, which the ledger ignores.
+    filling: usize,
 }
 
 impl Terms {
@@ -68,7 +70,12 @@ impl Terms {
             id: HEXLOWER.decode(text(&ledger["id"])?.as_bytes())?,
             fee: number(&ledger["fee"])?,
             fee_per_byte: number(&ledger["fee_per_byte"])?,
+            filling: 0,
         })
+    }
+
+    pub(super) fn with_filling(&self, filling: usize) -> Self {
+        Self { filling, id: self.id.clone(), ..*self }
     }
 
     /// Sends a call with the nonce that the node has for the account.
@@ -88,6 +95,7 @@ impl Terms {
     ) -> Result<String> {
         let mut encoded = Vec::new();
         ciborium::into_writer(call, &mut encoded)?;
+        encoded.extend(vec![0; self.filling]);
         let fee = self.fee + self.fee_per_byte * u64::try_from(ENVELOPE + encoded.len())?;
         let expires = request.map_or(0, |id| REQUEST | id);
         let mut bytes = signers(account);
