@@ -2,9 +2,9 @@
 
 import { addressOf, readAddress } from "./ledger/address.js";
 import { type Bytes, check, fromHex } from "./ledger/bytes.js";
-import { type Transfer, readPayment, writePayment } from "./ledger/calls.js";
+import { type Transfer, readPayment } from "./ledger/calls.js";
 import type { Signer } from "./ledger/ed25519.js";
-import { type PaymentRequest, type Sent, openPayments } from "./ledger/payments.js";
+import { type PaymentRequest, type Sent, checkRequest, openPayments } from "./ledger/payments.js";
 import { type Ask, withWallet } from "./ledger/popup.js";
 import { type Final, type State, openState } from "./ledger/state.js";
 import { addressOfKey, readSigned } from "./ledger/transaction.js";
@@ -13,7 +13,7 @@ import type { Live } from "./live.js";
 import { type Context, type Grant, NodeError } from "./types.js";
 
 export { Unproved } from "./ledger/bytes.js";
-export type { Outcome } from "./ledger/payments.js";
+export type { Outcome } from "./ledger/outcome.js";
 export { WalletError } from "./ledger/popup.js";
 export type { PaymentRequest, Sent, Signer };
 
@@ -42,7 +42,8 @@ export interface Ledger {
   watchBalance(address: string, token?: string): Live<bigint | undefined>;
   /**
    * Has the wallet, which needs a click, or else a signer sign a payment. Returns once the payment
-   * is stored. If this throws, as it does while offline, nothing is ever paid.
+   * is stored. A signer is asked again if another program takes the nonce, but only until this
+   * returns. If this throws, as it does while offline, this call pays nothing.
    */
   pay(request: PaymentRequest, signer?: Signer): Promise<Sent>;
   /** Returns the last 100 payments that this app stored, oldest first, also after a reload. */
@@ -101,10 +102,10 @@ export function openLedger(context: Context, { id, name, write }: Grant): Ledger
       if (!write) throw new NodeError(403, `can't pay: this app may only read ledger ${name}`);
       checkOnline();
       // Refuse an invalid request before a window opens.
-      writePayment(request);
+      checkRequest(request);
       if (signer) return payments.pay(request, signer);
       return withWallet(context.session().wallet, async (ask) =>
-        payments.pay(request, {
+        payments.payByUser(request, {
           publicKey: (await storage.get<Bytes>(accountKey)) ?? (await askWallet(ask)),
           sign: (_, transaction) => askWallet(ask, transaction),
         }),
@@ -116,7 +117,7 @@ export function openLedger(context: Context, { id, name, write }: Grant): Ledger
 async function provePayment(state: State, ledger: string, id: string): Promise<Payment> {
   let receipt = await state.receipt(id);
   if (receipt.status === "absent") {
-    // The payer's node may be ahead of this one.
+    // A node that is cut off proves old states too.
     await state.catchUp();
     receipt = await state.receipt(id);
   }

@@ -3,7 +3,10 @@
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 
+import { NodeError, memoryStorage } from "../dist/index.js";
+import { openLedger } from "../dist/ledger.js";
 import { signerFromSecret } from "../dist/ledger/signer.js";
+import { trustTickets } from "../dist/ledger/ticket.js";
 import { aether, background, folder, freePort } from "./support.mjs";
 
 export async function startLedger(t, variables) {
@@ -32,4 +35,22 @@ export async function startLedger(t, variables) {
     kill: () => child.kill("SIGKILL") && once(child, "exit"),
     start,
   };
+}
+
+/** Opens a ledger by HTTP. Each call passes through `link.answer`, which a test can replace. */
+export function intercepted(t, node, { storage = memoryStorage(), ticket } = {}) {
+  const closing = new AbortController();
+  async function honest(path, body) {
+    const answer = await fetch(node.api + path, body && { method: "POST", body });
+    if (!answer.ok) throw new NodeError(answer.status, (await answer.json()).detail);
+    return body ? answer.json() : new Uint8Array(await answer.arrayBuffer());
+  }
+  const link = { honest, answer: honest, storage, close: () => closing.abort() };
+  t.after(link.close);
+  const routes = { online: { get: () => true }, call: async (_, ...call) => link.answer(...call) };
+  const coins = openLedger(
+    { routes, storage, closed: closing.signal, trust: ticket && trustTickets(ticket) },
+    { id: node.ledger, write: true },
+  );
+  return { coins, link };
 }

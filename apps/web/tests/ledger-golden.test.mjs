@@ -10,6 +10,7 @@ import { hash } from "../dist/ledger/blake3.js";
 import { fromHex, join } from "../dist/ledger/bytes.js";
 import { writePayment } from "../dist/ledger/calls.js";
 import { readGenesis, readProof } from "../dist/ledger/light.js";
+import { hashRequestId } from "../dist/ledger/requests.js";
 import * as rows from "../dist/ledger/rows.js";
 import { addressOfKey, signerFromSecret } from "../dist/ledger/signer.js";
 import { leastFee, readSigned, writeUnsigned } from "../dist/ledger/transaction.js";
@@ -52,6 +53,13 @@ test("signed payments match Rust's", async () => {
     const unsigned = writeUnsigned(genesis.id, signer.publicKey, body);
     assert.deepEqual(join(unsigned, [0], await signer.sign(fromHex(id))), fromHex(signed));
     await readSigned(fromHex(signed), genesis.id, fromHex(id));
+  }
+});
+
+test("request ids match Rust's", () => {
+  for (const [id, expires] of cases("request")) assert.equal(hashRequestId(id), BigInt(expires));
+  for (const id of ["", "a b", "a ", "a\n", "café", "a".repeat(65), 17]) {
+    assert.throws(() => hashRequestId(id), /invalid request id/);
   }
 });
 

@@ -3,33 +3,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { NodeError, Unproved, memoryStorage, until } from "../dist/index.js";
-import { openLedger } from "../dist/ledger.js";
-import { trustTickets } from "../dist/ledger/ticket.js";
+import { NodeError, Unproved, until } from "../dist/index.js";
 import { watchProved } from "../dist/ledger/watch.js";
-import { startLedger } from "./dev-ledger.mjs";
+import { intercepted, startLedger } from "./dev-ledger.mjs";
 import { client, eventually, publish } from "./support.mjs";
 
 const START = 1_000_000n;
 const OPTIONS = { timeout: 360_000 };
-
-/** Opens a ledger by HTTP. Each call passes through `link.answer`, which a test can replace. */
-function intercepted(t, node, { storage = memoryStorage(), ticket } = {}) {
-  const closing = new AbortController();
-  async function honest(path, body) {
-    const answer = await fetch(node.api + path, body && { method: "POST", body });
-    if (!answer.ok) throw new NodeError(answer.status, (await answer.json()).detail);
-    return new Uint8Array(await answer.arrayBuffer());
-  }
-  const link = { honest, answer: honest, storage, close: () => closing.abort() };
-  t.after(link.close);
-  const routes = { online: { get: () => true }, call: async (_, ...call) => link.answer(...call) };
-  const coins = openLedger(
-    { routes, storage, closed: closing.signal, trust: ticket && trustTickets(ticket) },
-    { id: node.ledger, write: true },
-  );
-  return { coins, link };
-}
 
 const statusOf = async (sent) => (await sent.outcome).status;
 

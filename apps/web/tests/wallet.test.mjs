@@ -150,6 +150,8 @@ async function showsWhatItSigns({ node, browser }) {
     ["Destroy 7 TEA", call("\xa1\x64burn\x82\x63TEA\x07")],
     ["doesn't know what this transaction does", call("\xa1\x64brew\x00")],
     ["trailing data", [...pay(1n), 0]],
+    ["Destroy 8 TEA", call(`\xa1\x64burn\x82\x63TEA\x08\x50${"salt".repeat(4)}`)],
+    ["trailing data", call(`\xa1\x64burn\x82\x63TEA\x08\x50${"salt".repeat(5)}`)],
     ["genesis does not match", pay(1n), genuine.with(35, 0x78)],
   ]) {
     await send(...request);

@@ -95,6 +95,16 @@ fn with_memo(call: &[u8], memo: &str) -> Vec<u8> {
 }
 
 #[test]
+fn request_ids_match() {
+    let signers = Signers::one(SecretKey::from_bytes([1; 32]).public());
+    let mut request = Transaction::new(&genesis().id().unwrap(), signers, 0, &()).unwrap();
+    for [id, expires] in cases("request") {
+        request.request(&id.parse().unwrap());
+        assert_eq!(request.expires.to_string(), expires);
+    }
+}
+
+#[test]
 fn proofs_verify() {
     for [address, coins, file] in cases("account") {
         let value = proved(file, &Account::row(&address.parse().unwrap()));

@@ -52,7 +52,7 @@ export function showSend(purse: Purse, tokens: string[], back: Back, draft: Fiel
       });
     try {
       const signer = { publicKey: fromHex(account.key), sign };
-      const sent = await ledger.payments.pay(await readTransfer(purse, fields), signer);
+      const sent = await ledger.payments.payByUser(await readTransfer(purse, fields), signer);
       show(title("Your payment"), <Progress sent={sent} />, button("Done", back));
     } catch (error) {
       const failure = error === declined ? "" : messageOf(error);

@@ -3,7 +3,7 @@
 
 import { addressOf } from "../../src/ledger/address.js";
 import { type Bytes, Reader } from "../../src/ledger/bytes.js";
-import { readCall } from "../../src/ledger/calls.js";
+import { readWholeCall } from "../../src/ledger/calls.js";
 import type { Genesis } from "../../src/ledger/light.js";
 import type { WalletAnswer } from "../../src/ledger/popup.js";
 import { readUnsigned } from "../../src/ledger/transaction.js";
@@ -49,7 +49,7 @@ export function showTransaction(
   const reader = new Reader(bytes);
   const { sender, call, fee, expires } = readUnsigned(reader, genesis.id);
   reader.end();
-  const [headline, ...details] = describe(readCall(call));
+  const [headline, ...details] = describe(readWholeCall(call));
   const account = wallet.accounts.find(({ address }) => address === addressOf(sender));
   if (!account) return showUnknown(asker, addressOf(sender), back);
   const facts: Fact[] = [

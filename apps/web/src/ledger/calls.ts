@@ -3,7 +3,7 @@
 
 import { toHex } from "../util.js";
 import { addressOf, readAddress } from "./address.js";
-import { type Bytes, Reader, check, join, toUtf8 } from "./bytes.js";
+import { type Bytes, Reader, check, join, same, toUtf8 } from "./bytes.js";
 import {
   Kind,
   boolean,
@@ -20,6 +20,7 @@ import {
 
 const MAX_MEMO_BYTES = 256;
 const ENCODED_NULL = 0xf6;
+const SALT_BYTES = 16;
 
 export interface Transfer {
   /** The payee's address. */
@@ -31,7 +32,7 @@ export interface Transfer {
   memo?: string;
 }
 
-export type Call = ReturnType<typeof readCall>;
+export type Call = ReturnType<typeof readCallFrom>;
 
 const address = (reader: Reader) => addressOf(byteString(reader));
 const id = (reader: Reader) => toHex(byteString(reader));
@@ -41,7 +42,19 @@ const pay = record({ token: optional(text), to: list(tuple(address, unsigned)) }
 export const readPayment = (bytes: Bytes) => oneOf({ pay })(new Reader(bytes)).pay;
 
 /** Decodes a call as `aether ledger call` takes it, with BigInts. Trailing bytes are ignored. */
-export function readCall(bytes: Bytes) {
+export const readCall = (bytes: Bytes) => readCallFrom(new Reader(bytes));
+
+/** Like `readCall`, but refuses trailing bytes other than a salt. */
+export function readWholeCall(bytes: Bytes): Call {
+  const reader = new Reader(bytes);
+  const call = readCallFrom(reader);
+  const rest = bytes.subarray(reader.at);
+  const isSalt = same(rest.subarray(0, -SALT_BYTES), writeHead(Kind.Bytes, SALT_BYTES));
+  if (!isSalt) reader.end();
+  return call;
+}
+
+function readCallFrom(reader: Reader) {
   const supply = record({ token: text, amount: unsigned });
   const call = oneOf({
     pay,
@@ -64,7 +77,7 @@ export function readCall(bytes: Bytes) {
     redeem: record({ validator: id }),
     upgrade: record({ rules: unsigned, height: unsigned }),
   });
-  return call(new Reader(bytes));
+  return call(reader);
 }
 
 const writeString = (kind: Kind, bytes: Bytes) => join(writeHead(kind, bytes.length), bytes);
@@ -89,3 +102,7 @@ export function writePayment({ to, amount, token, memo }: Transfer): Bytes {
   });
   return writeMap({ pay });
 }
+
+/** Appends random bytes, which the ledger ignores, so that equal calls are two transactions. */
+export const withSalt = (call: Bytes): Bytes =>
+  join(call, writeString(Kind.Bytes, crypto.getRandomValues(new Uint8Array(SALT_BYTES))));

@@ -4,6 +4,8 @@ import { type Bytes, Reader, join, toUtf8 } from "./bytes.js";
 
 export const accountRow = (address: Bytes) => join(toUtf8("a"), address);
 export const receiptRow = (id: Bytes) => join(toUtf8("r"), id);
+/** The row of a transaction that a block has refused and charged. It reads as a receipt. */
+export const refusalRow = (id: Bytes) => join(toUtf8("f"), id);
 export const tokenRow = (address: Bytes, token: string) =>
   join(toUtf8("xh"), address, toUtf8(token));
 
