@@ -37,6 +37,22 @@ export async function account(place: Place) {
 const conclude = ({ value, height }: Proved) =>
   `Balance: ${coins(readAccount(value).coins)} after block ${exact(height)}`;
 
+/** After a break within a block, the stream begins again with that block's first payment. */
+function skipRepeats() {
+  let block = 0;
+  let known = 0;
+  let position = 0;
+  return {
+    restart: () => void (position = 0),
+    isNew({ height }: LedgerPayment) {
+      if (height !== block) [block, known, position] = [height, 0, 0];
+      if (++position <= known) return false;
+      known = position;
+      return true;
+    },
+  };
+}
+
 function Account(props: { place: Place; found: LedgerAccount; earlier: LedgerPayment[] }) {
   const { place, found, earlier } = props;
   const address = place.what;
@@ -47,7 +63,9 @@ function Account(props: { place: Place; found: LedgerAccount; earlier: LedgerPay
   );
   useTask((signal) => {
     let heard = 0;
+    const { isNew, restart } = skipRepeats();
     const hear = (payment: LedgerPayment) => {
+      if (!isNew(payment)) return;
       const update = (next: LedgerAccount) =>
         setNow((last) => (next.height < last.height ? last : next));
       // The frame tells of a node that doesn't answer.
@@ -56,7 +74,7 @@ function Account(props: { place: Place; found: LedgerAccount; earlier: LedgerPay
       const row = { ...payment, number: ++heard };
       setRows((rows) => [row, ...rows].slice(0, MAX_PAYMENTS));
     };
-    return follow(`${place.path}/${path}/events`, signal, hear, undefined, `${found.height}`);
+    return follow(`${place.path}/${path}/events`, signal, hear, restart, `${found.height}`);
   });
   return (
     <>

@@ -1,9 +1,8 @@
 // Descriptions of the calls in transactions.
 
 import type { Call } from "../../../src/ledger/calls.js";
-import { coins, exact } from "../../common/format.js";
-import { Mark } from "../../common/marks.js";
-import type { LedgerBlock, LedgerCall, LedgerContent } from "../../common/openapi.js";
+import { coins } from "../../common/format.js";
+import type { LedgerCall } from "../../common/openapi.js";
 import type { Column } from "../../common/table.js";
 import { When } from "../../common/time.js";
 import { mono } from "../parts.js";
@@ -11,17 +10,6 @@ import type { Place } from "./place.js";
 
 /** The API writes a call's integers as text. */
 type Written<T> = T extends bigint ? string : { [Key in keyof T]: Written<T[Key]> };
-
-export type DatedCall = LedgerCall & Pick<LedgerBlock, "height" | "time_ms">;
-
-/** Returns the last transactions of a block, newest first. */
-export async function callsOf(place: Place, height: number, most: number): Promise<DatedCall[]> {
-  const { calls, time_ms } = await place.get<LedgerContent>(`blocks/${height}`);
-  return calls
-    .slice(-most)
-    .reverse()
-    .map((call) => ({ ...call, height, time_ms }));
-}
 
 /** Summarizes a call in a few words. */
 function gist({ party }: Place, call?: Written<Call>) {
@@ -45,8 +33,6 @@ export const callColumns = (place: Place): Column<LedgerCall>[] => [
   ["Transaction", ({ id }) => place.txLink(id)],
   ["From", ({ sender }) => place.party(sender)],
   ["Call", ({ call_text }) => gist(place, call_text as Written<Call> | undefined)],
-  ["Fee", ({ fee_text }) => exact(fee_text), "number"],
-  ["", ({ done }) => <Mark tone={done ? "good" : "bad"}>{done ? "applied" : "rejected"}</Mark>],
 ];
 
 /** Writes an integer to JSON as a number, or as text if a number would lose precision. */

@@ -13,7 +13,7 @@ import type {
 import { type Column, Table } from "../../common/table.js";
 import { When } from "../../common/time.js";
 import { Named, byPosition } from "../parts.js";
-import { type DatedCall, callColumns, callsOf } from "./calls.js";
+import { type DatedCall, callsOf, decidedColumns } from "./outcomes.js";
 import type { Place } from "./place.js";
 
 /** A page of transactions ends with the block that reaches this number. */
@@ -64,7 +64,7 @@ const transactions = (place: Place) => (
     columns={[
       ["Block", ({ height }) => place.blockLink(height)],
       ["Time", ({ time_ms }) => <When time={time_ms} />],
-      ...callColumns(place),
+      ...decidedColumns(place),
     ]}
   />
 );

@@ -11,7 +11,7 @@ import { Card } from "../../common/panel.js";
 import { Table } from "../../common/table.js";
 import { Age } from "../../common/time.js";
 import { NodeName, isHalted, isOutage, useHealth } from "../health.js";
-import { type DatedCall, callColumns, callsOf } from "./calls.js";
+import { type DatedCall, callsOf, decidedColumns } from "./outcomes.js";
 import type { Place } from "./place.js";
 
 /** How many blocks and transactions are listed. */
@@ -90,17 +90,17 @@ function Newest(props: Props) {
         />
         <Tile
           value={count(sum(blocks, (block) => block.transactions))}
-          label="recent transactions"
+          label="recent submissions"
         />
         <Tile value={coins(place.ledger.fee_text)} label="minimum fee" />
       </div>
       <Card title="Newest transactions">
         <Table<DatedCall>
           rows={calls}
-          id={({ height, id }) => `${height} ${id}`}
+          id={({ id }) => id}
           isFresh={isFresh}
           empty={`None in the last ${LOOKED_AT} blocks.`}
-          columns={[["Time", ({ time_ms }) => <Age time={time_ms} />], ...callColumns(place)]}
+          columns={[["Time", ({ time_ms }) => <Age time={time_ms} />], ...decidedColumns(place)]}
         />
       </Card>
       <div class="columns">
@@ -114,7 +114,7 @@ function Newest(props: Props) {
               ["Block", ({ height }) => place.blockLink(height)],
               ["Time", ({ time_ms }) => <Age time={time_ms} />],
               ["Proposed by", ({ proposer }) => <NodeName peer={proposer} />],
-              ["Transactions", ({ transactions }) => count(transactions || null), "number"],
+              ["Submissions", ({ transactions }) => count(transactions || null), "number"],
             ]}
           />
         </Card>

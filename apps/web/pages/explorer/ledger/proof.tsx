@@ -16,17 +16,19 @@ interface Props {
   row: Bytes;
   /** Says what the row proves. Throws if it contradicts the claim. */
   conclude(proved: Proved): string;
+  /** The tone of a proof that holds. */
+  tone?: "good" | "warn";
 }
 
 const signedBy = ({ signed, validators, recovered }: Proved) =>
   `Signed by ${signed} of ${validators} validators; verified in this browser against ` +
   (recovered ? `this node's word for the recovery in block ${recovered}` : "the ledger id");
 
-export function Proof({ place, claim, path, row, conclude }: Props) {
+export function Proof({ place, claim, path, row, conclude, tone: held = "good" }: Props) {
   const { value, error } = useLoaded(async () => {
     const genesis = readGenesis(await place.getBytes("genesis"), unhex(place.ledger.id));
     const proved = await readProof(genesis, await place.getBytes(`${path}/proof`), row);
-    return { tone: "good", title: conclude(proved), why: signedBy(proved) };
+    return { tone: held, title: conclude(proved), why: signedBy(proved) };
   });
   const failure = error instanceof Unproved ? "Verification failed" : "Not verified";
   const { tone, title, why } = error

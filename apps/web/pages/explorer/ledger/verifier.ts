@@ -14,7 +14,13 @@ export { addressOf, readAddress } from "../../../src/ledger/address.js";
 export { hash } from "../../../src/ledger/blake3.js";
 export { Unproved, fromHex as unhex } from "../../../src/ledger/bytes.js";
 export { readGenesis } from "../../../src/ledger/light.js";
-export { accountRow, readAccount, readReceipt, receiptRow } from "../../../src/ledger/rows.js";
+export {
+  accountRow,
+  readAccount,
+  readReceipt,
+  receiptRow,
+  refusalRow,
+} from "../../../src/ledger/rows.js";
 export { toHex as hex } from "../../../src/util.js";
 export { readCall };
 
