@@ -167,7 +167,8 @@ impl Chain {
     pub async fn oldest_block_and_state(&self) -> Result<(u64, u64), ChainError> {
         let snapshot = self.publisher.latest().ok_or(ChainError::NotStarted)?;
         let head = snapshot.head;
-        let kept = snapshot.read(move |rows| Kept::read(rows, &head)).await?;
+        let genesis = self.config().first_block;
+        let kept = snapshot.read(move |rows| Kept::read(rows, genesis, &head)).await?;
         Ok((kept.first_block(), kept.first_state))
     }
 

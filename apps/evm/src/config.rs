@@ -14,6 +14,10 @@ const MAGIC: &[u8] = b"aether evm\n";
 
 /// The largest chain id that MetaMask accepts.
 const MAX_CHAIN_ID: u64 = 4_503_599_627_370_476;
+/// The largest number of a first block. Contracts store block numbers in 48 bits.
+pub(crate) const MAX_FIRST_BLOCK: u64 = 100_000_000_000_000;
+/// The latest time of a first block, in the year 5138. A larger one doesn't count seconds.
+pub(crate) const MAX_FIRST_TIME: u64 = 100_000_000_000;
 /// The number of balances that fit in a charter.
 const MAX_ACCOUNTS: usize = 256;
 /// The number of bytes that fit in a charter.
@@ -45,6 +49,11 @@ pub struct ChainConfig {
     pub is_dev: bool,
     /// The hash that names the state of a [`GenesisFile`](crate::GenesisFile).
     pub import: Option<B256>,
+    /// The number of the genesis block. Default: 0. Release 0.1.1 refuses a chain that sets this or
+    /// the next field.
+    pub first_block: u64,
+    /// The least timestamp of the genesis block, in seconds since 1970. Default: 0.
+    pub first_time: u64,
 }
 
 /// The encoding, in RLP after the magic and a byte for the rules. A zero governor stands for none.
@@ -64,6 +73,13 @@ struct Extension {
     decisions: Vec<Decision>,
     is_dev: bool,
     import: B256,
+}
+
+/// What follows the extension, unless both are zero.
+#[derive(Default, PartialEq, RlpEncodable, RlpDecodable)]
+struct Start {
+    block: u64,
+    time: u64,
 }
 
 #[derive(RlpEncodable, RlpDecodable)]
@@ -112,6 +128,12 @@ pub enum ConfigError {
     /// The encoding doesn't fit in a charter.
     #[error("balances and lists take {0} bytes, the limit is {MAX_BYTES}: add the others later")]
     Size(usize),
+    /// The number of the first block is out of range.
+    #[error("invalid first block {0}: expected at most {MAX_FIRST_BLOCK}")]
+    FirstBlock(u64),
+    /// The time of the first block is out of range.
+    #[error("invalid first timestamp {0}: expected seconds since 1970, at most {MAX_FIRST_TIME}")]
+    FirstTime(u64),
 }
 
 impl ChainConfig {
@@ -131,6 +153,8 @@ impl ChainConfig {
             decisions: Vec::new(),
             is_dev: false,
             import: None,
+            first_block: 0,
+            first_time: 0,
         }
     }
 
@@ -169,8 +193,14 @@ impl ChainConfig {
         if !(1..=RULES).contains(&self.rules) {
             return Err(ConfigError::Rules(self.rules));
         }
-        if self.rules == 1 && self.extension() != Extension::default() {
+        if self.rules == 1 && self.is_extended() {
             return Err(ConfigError::NeedsRules);
+        }
+        if self.first_block > MAX_FIRST_BLOCK {
+            return Err(ConfigError::FirstBlock(self.first_block));
+        }
+        if self.first_time > MAX_FIRST_TIME {
+            return Err(ConfigError::FirstTime(self.first_time));
         }
         for decision in &self.decisions {
             decision.check().map_err(ConfigError::Decision)?;
@@ -188,6 +218,15 @@ impl ChainConfig {
         Extension { decisions: self.decisions.clone(), is_dev: self.is_dev, import }
     }
 
+    fn start(&self) -> Option<Start> {
+        Some(Start { block: self.first_block, time: self.first_time })
+            .filter(|start| *start != Start::default())
+    }
+
+    fn is_extended(&self) -> bool {
+        self.extension() != Extension::default() || self.start().is_some()
+    }
+
     /// Returns the bytes for the `application` field of a charter or genesis.
     pub fn encode(&self) -> Vec<u8> {
         let accounts = self.accounts.iter().map(|(&address, &wei)| Balance { address, wei });
@@ -202,9 +241,11 @@ impl ChainConfig {
         let rules = u8::try_from(self.rules).unwrap_or(u8::MAX);
         let mut bytes = [MAGIC, &[rules], &alloy_rlp::encode(stored)].concat();
         // With version 1, `decode` then refuses it: a list must never be dropped unnoticed.
-        if self.rules >= 2 || self.extension() != Extension::default() {
+        if self.rules >= 2 || self.is_extended() {
             bytes.extend(alloy_rlp::encode(self.extension()));
         }
+        // A release that would number the blocks from 0 refuses bytes after the extension.
+        bytes.extend(self.start().map(alloy_rlp::encode).unwrap_or_default());
         bytes
     }
 
@@ -219,8 +260,12 @@ impl ChainConfig {
         let extension = match rules {
             1 if rest.is_empty() => Extension::default(),
             1 => return Err(ConfigError::NeedsRules),
-            2 => alloy_rlp::decode_exact(rest).map_err(|_| ConfigError::Unsupported)?,
+            2 => Extension::decode(&mut rest).map_err(|_| ConfigError::Unsupported)?,
             _ => return Err(ConfigError::Unsupported),
+        };
+        let start = match rest {
+            [] => Start::default(),
+            _ => alloy_rlp::decode_exact(rest).map_err(|_| ConfigError::Unsupported)?,
         };
         let config = Self {
             chain_id: stored.chain_id,
@@ -233,6 +278,8 @@ impl ChainConfig {
             decisions: extension.decisions,
             is_dev: extension.is_dev,
             import: Some(extension.import).filter(|hash| !hash.is_zero()),
+            first_block: start.block,
+            first_time: start.time,
         };
         config.check().map(|()| config)
     }
@@ -270,6 +317,11 @@ mod tests {
         let extension = format!("f83ddad903{nobody}82800080a0{}", "00".repeat(32));
         assert_eq!(text(&config), format!("02{stored}{extension}"));
         assert_eq!(ChainConfig::decode(&config.encode()).as_ref(), Ok(&config));
+        config.first_block = 9;
+        assert_eq!(text(&config), format!("02{stored}{extension}c20980"));
+        assert_eq!(ChainConfig::decode(&config.encode()).as_ref(), Ok(&config));
+        config.first_block = u64::MAX;
+        assert_eq!(ChainConfig::decode(&config.encode()), Err(ConfigError::FirstBlock(u64::MAX)));
         config.rules = RULES + 1;
         assert_eq!(ChainConfig::decode(&config.encode()), Err(ConfigError::Unsupported));
     }

@@ -1,7 +1,8 @@
-//! Genesis files of geth and Besu: founding a chain from one, and writing a chain's state to one.
+//! Genesis files of geth, Besu and GoQuorum: founding a chain from one, and exporting one.
 
 mod accounts;
 mod json;
+mod quorum;
 
 use std::{
     collections::BTreeSet,
@@ -11,15 +12,19 @@ use std::{
 use aether_consensus::{ReadRows, SubmitError};
 use aether_mesh::Node;
 use alloy_primitives::{B256, Bytes, U64, U256, keccak256};
-use serde::{Serialize, de::DeserializeOwned};
-use serde_json::{Value, json, value::RawValue};
+use serde::Serialize;
+use serde_json::{Value, json};
 
-use self::{accounts::Alloc, json::Fields};
+use self::{
+    accounts::Alloc,
+    json::{Fields, plain},
+};
 use crate::{
     chain::{Chain, ChainError},
-    config::ChainConfig,
+    config::{ChainConfig, ConfigError, MAX_FIRST_BLOCK, MAX_FIRST_TIME},
     contracts::GOVERNANCE,
     decision::Decision,
+    env::wall,
     governance::Governance,
     import,
     rows::{self, Head},
@@ -35,16 +40,28 @@ use crate::{
 pub struct GenesisError(String);
 
 /// The accounts and settings of a genesis file. To found a chain from it, [stage](Self::stage) it
-/// on one member's node, and put its [`config`](Self::config) in the charter.
+/// on one member's node, and put its [`full_config`](Self::full_config) in the charter.
 #[derive(Clone, Debug, Default)]
 pub struct GenesisFile {
     chain_id: Option<u64>,
     /// The block from which it was exported.
     block: Option<u64>,
+    first_block: u64,
+    first_time: u64,
     decisions: Vec<Decision>,
+    /// What GoQuorum's keys say. It overrides `decisions`.
+    quorum: Vec<Decision>,
     alloc: Alloc,
-    notes: BTreeSet<String>,
+    remarks: Remarks,
     parts: OnceLock<Vec<Bytes>>,
+}
+
+/// What the founder is told about a file.
+#[derive(Clone, Debug, Default)]
+struct Remarks {
+    notes: BTreeSet<String>,
+    /// The keys that have no effect, until they become one note.
+    unkept: BTreeSet<String>,
 }
 
 /// A file as it is written.
@@ -53,10 +70,6 @@ struct Written<'a> {
     #[serde(flatten)]
     settings: Value,
     alloc: &'a Alloc,
-}
-
-fn plain<T: DeserializeOwned>(value: &RawValue) -> Result<T, String> {
-    serde_json::from_str(value.get()).map_err(|error| error.to_string())
 }
 
 impl GenesisFile {
@@ -69,11 +82,14 @@ impl GenesisFile {
     }
 
     fn read(text: &str) -> Result<Self, String> {
-        let mut outer = Fields::of(serde_json::from_str(text).map_err(|error| error.to_string())?)?;
-        // The input of Besu's `generate-blockchain-config` wraps the genesis.
-        let mut top = outer.take("genesis", Fields::of)?.unwrap_or(outer);
+        let mut top = Fields::of(serde_json::from_str(text).map_err(|error| error.to_string())?)?;
         let mut file = Self::default();
-        let alloc = top.take("alloc", |alloc| accounts::parse(alloc, &mut file.notes))?;
+        // The input of Besu's `generate-blockchain-config` wraps the genesis.
+        if let Some(inner) = top.take("genesis", Fields::of)? {
+            file.remarks.unkept.extend(top.unread(""));
+            top = inner;
+        }
+        let alloc = top.take("alloc", |alloc| accounts::parse(alloc, &mut file.remarks))?;
         file.alloc = alloc.ok_or("it has no `alloc`, the object with the accounts")?;
         let mut balances = file.alloc.values().map(|entry| entry.balance);
         if balances.try_fold(U256::ZERO, U256::checked_add).is_none() {
@@ -86,32 +102,58 @@ impl GenesisFile {
 
     fn read_settings(&mut self, mut top: Fields<'_>) -> Result<(), String> {
         let mut config = top.take("config", Fields::of)?.unwrap_or_default();
+        let mut own = config.take("aether", Fields::of)?.unwrap_or_default();
         self.chain_id = config.take("chainId", json::number)?;
+        self.block = own.take("exportedBlock", json::number)?;
+        self.read_start(&mut top)?;
+        self.quorum = quorum::take(&mut config, self.first_block + 1, &mut self.remarks);
         let is_free = config.take("zeroBaseFee", plain)?.unwrap_or(false);
         let price = if is_free { Some(0) } else { top.take("baseFeePerGas", json::number)? };
         let size = config.take("contractSizeLimit", json::number::<u64>)?;
         let named = [
-            price.map(Decision::GasPrice),
-            top.take("gasLimit", json::number)?.map(Decision::GasLimit),
-            size.map(|size| Decision::ContractSize(size.min(MAX_TRANSACTION as u64))),
+            ("baseFeePerGas", price.map(Decision::GasPrice)),
+            ("gasLimit", top.take("gasLimit", json::number)?.map(Decision::GasLimit)),
+            (
+                "config.contractSizeLimit",
+                size.map(|size| Decision::ContractSize(size.min(MAX_TRANSACTION as u64))),
+            ),
         ];
-        for decision in named.into_iter().flatten() {
+        for (key, decision) in named.into_iter().filter_map(|(key, one)| Some((key, one?))) {
             match decision.check() {
                 Ok(()) => self.decisions.push(decision),
-                Err(why) => self.notes.extend([format!("a setting is ignored: {why}")]),
+                Err(why) => self.remarks.notes.extend([format!("{key} is not kept: {why}")]),
             }
         }
-        let mut own = config.take("aether", Fields::of)?.unwrap_or_default();
-        self.block = own.take("exportedBlock", json::number)?;
         for text in own.take("settings", plain::<Vec<String>>)?.unwrap_or_default() {
             self.decisions.push(text.parse()?);
+        }
+        // These say what holds on every chain.
+        top.take_if("difficulty", |value| json::number::<U256>(value).ok().filter(U256::is_zero));
+        config.take_if("fixedBaseFee", |value| plain::<bool>(value).ok().filter(|is_on| *is_on));
+        for (fields, prefix) in [(top, ""), (config, "config."), (own, "config.aether.")] {
+            self.remarks.unkept.extend(fields.unread(prefix));
+        }
+        Ok(())
+    }
+
+    /// Reads the number and the time of the first block. At block 0, no contract has seen a time.
+    fn read_start(&mut self, top: &mut Fields<'_>) -> Result<(), String> {
+        self.first_block = top.take("number", json::number)?.or(self.block).unwrap_or(0);
+        if self.first_block > MAX_FIRST_BLOCK {
+            return Err(format!("number: {}", ConfigError::FirstBlock(self.first_block)));
+        }
+        if self.first_block > 0 {
+            let seconds = |value| json::number(value).ok().filter(|time| *time <= MAX_FIRST_TIME);
+            self.first_time = top.take_if("timestamp", seconds).unwrap_or(0);
         }
         Ok(())
     }
 
     /// Notes the settings that may surprise the founder.
     fn note_settings(&mut self) {
-        self.notes.extend(self.decisions.iter().filter_map(|decision| match decision {
+        let Remarks { notes, unkept } = &mut self.remarks;
+        let all = self.decisions.iter().chain(&self.quorum);
+        notes.extend(all.filter_map(|decision| match decision {
             Decision::Governor(Some(account)) => {
                 Some(format!("the file's governor, who may decide alone, is {account}"))
             }
@@ -120,9 +162,26 @@ impl GenesisFile {
             )),
             _ => None,
         }));
+        if self.quorum.contains(&Decision::GasPrice(0)) {
+            notes.insert("gas is free as in GoQuorum, unless --gas-price sets a price".to_owned());
+        }
         if self.block.is_some() {
             let note = "if the exported chain goes on, this one needs another --chain-id";
-            self.notes.insert(note.to_owned());
+            notes.insert(note.to_owned());
+        }
+        if self.first_block > 0 {
+            let first = self.first_block;
+            notes.insert(format!("the chain begins at block {first}, which release 0.1.1 refuses"));
+        }
+        if let ahead @ 60.. = self.first_time.saturating_sub(wall() / 1000) {
+            notes.insert(format!(
+                "the file's timestamp is {ahead} s ahead, and the chain's time stands still until \
+                 then: remove it to begin at the present"
+            ));
+        }
+        if !unkept.is_empty() {
+            let keys = Vec::from_iter(std::mem::take(unkept)).join(", ");
+            notes.insert(format!("these keys of the file are not kept: {keys}"));
         }
     }
 
@@ -139,6 +198,8 @@ impl GenesisFile {
         Some(Self {
             chain_id: Some(vm.config.chain_id),
             block: Some(head.number),
+            first_block: head.number,
+            first_time: head.time / 1000,
             decisions,
             alloc: accounts::from_rows(rows),
             ..Self::default()
@@ -148,8 +209,12 @@ impl GenesisFile {
     /// Returns the text of the file, with accounts and slots in order.
     pub fn to_json(&self) -> String {
         let mut settings = json!({ "config": { "chainId": self.chain_id }, "difficulty": "0x0" });
+        settings["number"] = json!(U64::from(self.first_block));
+        if self.first_block > 0 {
+            settings["timestamp"] = json!(U64::from(self.first_time));
+        }
         let mut own = Vec::new();
-        for decision in &self.decisions {
+        for decision in self.decisions.iter().chain(&self.quorum) {
             match *decision {
                 Decision::GasPrice(wei) => settings["baseFeePerGas"] = json!(U64::from(wei)),
                 Decision::GasLimit(gas) => settings["gasLimit"] = json!(U64::from(gas)),
@@ -186,15 +251,30 @@ impl GenesisFile {
 
     /// Says what the file has that a chain doesn't take over, or that may surprise.
     pub fn notes(&self) -> impl Iterator<Item = &str> {
-        self.notes.iter().map(String::as_str)
+        self.remarks.notes.iter().map(String::as_str)
     }
 
     /// Returns the parameters of a chain that starts from this file. They may be changed, and
     /// [`accounts`](ChainConfig::accounts) add to the file's balances.
+    pub fn full_config(&self, chain_id: u64) -> ChainConfig {
+        let mut config = self.config_with(chain_id, &self.quorum);
+        config.first_block = self.first_block;
+        config.first_time = if self.first_block > 0 { self.first_time } else { 0 };
+        config
+    }
+
+    /// Like [`full_config`](Self::full_config), but from block 0 and without GoQuorum's settings.
+    ///
+    /// This is the same in every release, since it is part of a chain's id. Use it to open a chain
+    /// that was founded with it.
     pub fn config(&self, chain_id: u64) -> ChainConfig {
+        self.config_with(chain_id, &[])
+    }
+
+    fn config_with(&self, chain_id: u64, more: &[Decision]) -> ChainConfig {
         let mut config = ChainConfig::new(chain_id).with_rules(2);
         config.import = Some(self.hash());
-        for decision in &self.decisions {
+        for decision in self.decisions.iter().chain(more) {
             match *decision {
                 Decision::GasPrice(wei) => config.gas_price = wei,
                 Decision::GasLimit(gas) => config.gas_limit = gas,

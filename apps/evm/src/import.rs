@@ -2,7 +2,7 @@
 //!
 //! A charter has room only for a hash. So the state is cut into parts, each of which names the hash
 //! of the next, and [`ChainConfig::import`] names the first. Whoever submits them, only these parts
-//! are accepted, in order. Block 0 follows the last.
+//! are accepted, in order. The genesis block follows the last.
 
 use std::collections::BTreeMap;
 

@@ -48,6 +48,7 @@
 //! | `dev` | test keys, and signing |
 //! | `rows` | the keys and values of all rows |
 //! | `retention` | how much history a member wants to keep, and has |
+//! | `log_index` | finding the transactions whose logs may match a filter |
 //! | `steering` | the actions and the clock of a developer's chain |
 //! | `contracts` | the contracts in the genesis |
 //! | `settings` | what has been decided so far |
@@ -62,7 +63,7 @@
 //! | `metrics` | counts and durations of requests |
 //! | `chain` | a running member |
 //! | `governance` | reading what has been decided, and voting |
-//! | `genesis` | the genesis files of geth and Besu |
+//! | `genesis` | the genesis files of geth, Besu and GoQuorum |
 //! | `proofs` | proofs of balances, slots and receipts |
 //! | `rpc` | the methods of JSON-RPC |
 //! | `server` | HTTP and WebSocket |
@@ -76,6 +77,7 @@ mod env;
 mod genesis;
 mod governance;
 mod import;
+mod log_index;
 mod machine;
 mod mempool;
 mod metrics;

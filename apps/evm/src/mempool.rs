@@ -173,7 +173,7 @@ impl Mempool {
     /// Returns a height of the group that includes all that was final anywhere before the call, or
     /// `None` if no quorum answers.
     pub(crate) async fn barrier(&self) -> Result<Option<u64>, SubmitError> {
-        let barrier = self.publisher.group.barrier().await?;
+        let barrier = self.publisher.barrier().await?;
         match barrier.freshness {
             Freshness::Current => Ok(Some(barrier.height)),
             Freshness::CutOff => Ok(None),

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     chain::{Chain, ChainError},
     retention::{Kept, NotKept},
-    rows::{self, Account, Head, Position},
+    rows::{self, Account, Position},
 };
 
 /// What to prove.
@@ -57,10 +57,10 @@ pub struct Inclusion {
 
 impl Inclusion {
     /// Returns the number of a transaction's block, and the proof that it is there.
-    fn find(rows: &dyn ReadRows, head: &Head, hash: &B256) -> Result<Option<(u64, Self)>, NotKept> {
+    fn find(rows: &dyn ReadRows, kept: &Kept, hash: &B256) -> Result<Option<(u64, Self)>, NotKept> {
         let position = rows::read(rows, &rows::transaction_hash_key(hash));
         let Some(Position { number, index }) = position else { return Ok(None) };
-        Kept::read(rows, head).check_blocks(number..=number)?;
+        kept.check_blocks(number..=number)?;
         let all = rows::transactions(rows, number);
         let receipts = all.iter().map(|executed| executed.receipt().encoded_2718().into());
         let receipt = Branch::new(receipts, index);
@@ -184,15 +184,20 @@ impl Chain {
     /// # Errors
     /// The chain has not started, or the member has stopped or doesn't keep the receipt.
     pub async fn prove(&self, subject: Subject) -> Result<Option<Proof>, ChainError> {
-        let snapshot = self.snapshot().await?;
+        self.snapshot().await?;
         let key = match subject {
             Subject::Account(address) => rows::account_key(&address),
             Subject::Slot(address, slot) => rows::slot_key(&address, slot),
             Subject::Receipt(hash) => {
+                // The member may have applied a block that is not published yet.
+                self.publisher.publish(0).await?;
+                let snapshot = self.snapshot().await?;
                 let head = snapshot.head;
-                let found =
-                    snapshot.read(move |rows| Inclusion::find(rows, &head, &hash)).await??;
-                let Some((number, inclusion)) = found else { return Ok(None) };
+                let genesis = self.config().first_block;
+                let found = snapshot.read(move |rows| {
+                    Inclusion::find(rows, &Kept::read(rows, genesis, &head), &hash)
+                });
+                let Some((number, inclusion)) = found.await?? else { return Ok(None) };
                 return self.prove_block(number, inclusion).await.map(Some);
             }
         };

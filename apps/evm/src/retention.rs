@@ -71,7 +71,7 @@ pub(crate) struct Blocks {
     pub(crate) end: u64,
 }
 
-/// What a member has of its chain's history. Every member has block 0.
+/// What a member has of its chain's history. Every member has the genesis block.
 #[derive(Clone, Debug, Default, RlpEncodable, RlpDecodable)]
 pub(crate) struct Kept {
     /// The number after that of the last block that this member has executed.
@@ -86,12 +86,17 @@ pub(crate) struct Kept {
     pub(crate) first_state: u64,
     /// The blocks that snapshots have skipped.
     pub(crate) gaps: Vec<Blocks>,
+    /// The number of the genesis block.
+    #[rlp(skip, default)]
+    pub(crate) genesis: u64,
 }
 
 impl Kept {
     /// Reads the member's note, and adds what a snapshot has skipped since.
-    pub(crate) fn read(rows: &dyn ReadRows, head: &Head) -> Self {
+    pub(crate) fn read(rows: &dyn ReadRows, genesis: u64, head: &Head) -> Self {
         let mut kept: Self = rows::read(rows, rows::KEPT).unwrap_or_default();
+        kept.genesis = genesis;
+        kept.pruned = kept.pruned.max(genesis);
         if kept.next > head.number {
             return kept;
         }
@@ -104,8 +109,8 @@ impl Kept {
             let is_full = rows::header(rows, head.number).is_some_and(|head| head.gas_used > 0);
             let end = head.number + u64::from(is_full);
             match is_new {
-                true => kept.pruned = end.saturating_sub(1),
-                false => kept.gaps.push(Blocks { start: kept.first_shared.max(1), end }),
+                true => kept.pruned = end.saturating_sub(1).max(genesis),
+                false => kept.gaps.push(Blocks { start: kept.first_shared.max(genesis + 1), end }),
             }
         }
         if is_new {
@@ -116,13 +121,13 @@ impl Kept {
 
     /// Returns the runs of missing blocks, oldest first.
     fn missing(&self) -> impl DoubleEndedIterator<Item = Blocks> {
-        let pruned = Blocks { start: 1, end: self.pruned + 1 };
+        let pruned = Blocks { start: self.genesis + 1, end: self.pruned + 1 };
         [pruned].into_iter().chain(self.gaps.iter().copied()).filter(|gap| gap.start < gap.end)
     }
 
     /// Returns the block from which none is missing.
     pub(crate) fn first_block(&self) -> u64 {
-        self.missing().map(|gap| gap.end).max().unwrap_or(0)
+        self.missing().map(|gap| gap.end).max().unwrap_or(self.genesis)
     }
 
     pub(crate) fn check_blocks(&self, blocks: RangeInclusive<u64>) -> Result<(), NotKept> {

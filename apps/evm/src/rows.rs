@@ -12,6 +12,7 @@
 //! | `x`, hash | the number and index of the transaction with this hash | |
 //! | `l`, address, number | empty: the block has a log of this contract | |
 //! | `o`, topic, number | empty: the block has a log with this first topic | |
+//! | `y`, position, topic, number | the block's rows `t` with this later topic; a local row | |
 //! | `i`, address, number | the account's nonce after a block that involves it | |
 //! | `r`, address | the number and index of the transaction that created this contract | |
 //! | `p`, key of an account or slot, number | its value before that block; empty if it had none | |
@@ -22,11 +23,12 @@
 //! | `J` | the number of the last block that carried out a decision | |
 //! | `u` | the newest rules that a quorum was stated to have; no row for 1 | |
 //! | `I` | the hash of the next part of an import; zero after the last | |
-//! | `W` | the oldest agreed header after block 0, and the first block of rules 2 | |
+//! | `W` | the oldest agreed header after the genesis, and the first block of rules 2 | |
 //! | `D` | the controls of a developer's chain, in CBOR | |
 //! | `E`, number, action, key of an account or slot | its value before a developer set it | |
 //! | `F`, place, count | where a developer's chain has dropped blocks | |
 //! | `K` | what this member has [kept](crate::retention::Kept); a local row | |
+//! | `L` | the blocks that lack their rows `y`; a local row | |
 //!
 //! Structured values are RLP. From rules 2 on, `t`, `l`, `o`, `i`, `p`, `q` and old headers are
 //! [local rows](aether_consensus::LocalRows), which execution must not read.
@@ -48,6 +50,7 @@ pub(crate) const OLD_HASH: u8 = b'g';
 pub(crate) const IMPORT: &[u8] = b"I";
 pub(crate) const SHARED: &[u8] = b"W";
 pub(crate) const KEPT: &[u8] = b"K";
+pub(crate) const INDEXED: &[u8] = b"L";
 pub(crate) const CONTROLS: &[u8] = b"D";
 pub(crate) const EDITS: &[u8] = b"E";
 pub(crate) const CUTS: &[u8] = b"F";
@@ -58,7 +61,7 @@ pub(crate) const QUORUM_RULES: &[u8] = b"u";
 pub(crate) const TRANSACTIONS: &[u8] = b"t";
 
 /// The number of transactions in a row. Fewer rows cost less to write, and shorter ones to read.
-const PER_ROW: usize = 16;
+pub(crate) const PER_ROW: usize = 16;
 
 /// Returns the key of a row that is named by a prefix and a block number.
 pub(crate) fn numbered(prefix: &[u8], number: u64) -> Vec<u8> {
@@ -99,6 +102,11 @@ pub(crate) fn logs_by_address(address: &Address) -> Vec<u8> {
 
 pub(crate) fn logs_by_topic(topic: &B256) -> Vec<u8> {
     [b"o", topic.as_slice()].concat()
+}
+
+/// Returns the prefix for a topic at position 1, 2 or 3.
+pub(crate) fn logs_by_later_topic(position: u8, topic: &B256) -> Vec<u8> {
+    [&[b'y', position], topic.as_slice()].concat()
 }
 
 pub(crate) fn blocks_involving(address: &Address) -> Vec<u8> {
@@ -170,7 +178,7 @@ pub(crate) fn transaction_keys(number: u64, count: usize) -> impl Iterator<Item 
     (0..count.div_ceil(PER_ROW)).map(move |row| transactions_key(number, row))
 }
 
-fn transactions_key(number: u64, row: usize) -> Vec<u8> {
+pub(crate) fn transactions_key(number: u64, row: usize) -> Vec<u8> {
     numbered(&numbered(TRANSACTIONS, number), row as u64)
 }
 

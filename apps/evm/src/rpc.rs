@@ -128,7 +128,7 @@ pub(crate) fn unavailable(message: &[u8], why: &str) -> String {
 /// The JSON-RPC interface of one member of a chain. Cloning is cheap.
 ///
 /// **Consistency.** A read sees every block that any member has shown before, and a filter works at
-/// every member. One that is cut off from the validators serves [stale reads](Self::stale_reads).
+/// every member. One that is cut off from the validators [refuses](Self::stale_reads).
 #[derive(Clone, Debug)]
 pub struct Rpc {
     chain: Chain,
@@ -161,7 +161,7 @@ impl Rpc {
             shared: Arc::new(shared),
             holds_answers: true,
             is_read_only: false,
-            serves_stale_reads: true,
+            serves_stale_reads: false,
         }
     }
 
@@ -172,8 +172,8 @@ impl Rpc {
         Self { holds_answers, ..self }
     }
 
-    /// Sets whether a member that reaches no quorum answers from its last block, or refuses what
-    /// may have changed since. Default: `true`.
+    /// Sets whether a member that reaches no quorum answers from its last block and takes
+    /// transactions. Otherwise it answers only what can't have changed since. Default: `false`.
     #[must_use]
     pub fn stale_reads(self, serves_stale_reads: bool) -> Self {
         Self { serves_stale_reads, ..self }
@@ -346,9 +346,10 @@ impl Rpc {
         if seems_current && matches!(self.catch_up_for(message).await, Ok(true)) {
             return answer(false);
         }
-        let current = self.chain.block_number().unwrap_or(0);
+        let first = self.chain.config().first_block;
+        let current = self.chain.block_number().unwrap_or(first);
         answer(json!({
-            "startingBlock": U64::ZERO,
+            "startingBlock": U64::from(first),
             "currentBlock": U64::from(current),
             "highestBlock": U64::from(current.saturating_add(lacking)),
         }))

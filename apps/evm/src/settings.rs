@@ -76,7 +76,7 @@ impl Settings {
         }
     }
 
-    /// Returns the settings of block 0, and of all blocks of rules version 1.
+    /// Returns the settings of the genesis, and of all blocks of rules version 1.
     const fn undecided(config: &ChainConfig) -> Self {
         Self {
             rules: config.rules,

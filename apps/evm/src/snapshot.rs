@@ -2,16 +2,17 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
 };
 
-use aether_consensus::{Freshness, Group, Reader, SubmitError, View};
-use tokio::sync::watch;
+use aether_consensus::{Barrier, Freshness, Group, Reader, SubmitError, View};
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
+    env::now,
     machine::Machine,
     rows::{self, Head},
     settings::Settings,
@@ -91,6 +92,8 @@ pub(crate) struct Publisher {
     known: Arc<watch::Sender<Known>>,
     /// The group's height up to which all heads have been published.
     height: Arc<AtomicU64>,
+    /// When the last barrier ended, if a quorum answered it.
+    confirmed: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Publisher {
@@ -100,6 +103,7 @@ impl Publisher {
             vm,
             known: Arc::new(watch::Sender::new(Known::Nothing)),
             height: Arc::default(),
+            confirmed: Arc::default(),
         }
     }
 
@@ -142,9 +146,22 @@ impl Publisher {
         Ok(height)
     }
 
+    /// Passes the group's barrier.
+    pub(crate) async fn barrier(&self) -> Result<Barrier, SubmitError> {
+        let barrier = self.group.barrier().await?;
+        let confirmed = (barrier.freshness == Freshness::Current).then(now);
+        *self.confirmed.lock().expect("no panic holds the lock") = confirmed;
+        Ok(barrier)
+    }
+
+    /// Whether a quorum has answered the last barrier, at most this long ago.
+    pub(crate) fn was_current_within(&self, time: Duration) -> bool {
+        self.confirmed.lock().expect("no panic holds the lock").is_some_and(|at| now() - at < time)
+    }
+
     /// Passes the group's barrier, and publishes the state behind it.
     pub(crate) async fn catch_up(&self) -> Result<Freshness, SubmitError> {
-        let barrier = self.group.barrier().await?;
+        let barrier = self.barrier().await?;
         if self.height.load(SeqCst) < barrier.height {
             self.publish(barrier.height).await?;
         }

@@ -111,7 +111,9 @@ impl Ticker {
                 self.demand().on_head(head.time, head.empty_blocks);
                 let stagger = if rules < 2 { STAGGER } else { IDLE_STAGGER };
                 // A test reads the head before it first steers, and has nothing to confirm yet.
-                let is_unused = self.publisher.vm.config.is_dev && head.empty_blocks > head.number;
+                let config = &self.publisher.vm.config;
+                let age = head.number - config.first_block;
+                let is_unused = config.is_dev && head.empty_blocks > age;
                 let serves_polls = rules >= 2 && !is_unused;
                 tokio::select! {
                     () = self.keep_time(next_tick(&head, rules), stagger) => {}

@@ -1,6 +1,6 @@
 //! The `alloc` of a genesis file, and the rows that it stands for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aether_consensus::ReadRows;
 use alloy_primitives::{Address, B256, Bytes, U64, U256, hex, keccak256};
@@ -8,7 +8,10 @@ use revm::precompile::Precompiles;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::json::{self, Fields};
+use super::{
+    Remarks,
+    json::{self, Fields},
+};
 use crate::{
     import::RESERVED,
     rows::{self, Account},
@@ -29,12 +32,13 @@ pub(super) struct Entry {
 }
 
 /// Reads accounts, and notes what it leaves out.
-pub(super) fn parse(object: &RawValue, notes: &mut BTreeSet<String>) -> Result<Alloc, String> {
+pub(super) fn parse(object: &RawValue, remarks: &mut Remarks) -> Result<Alloc, String> {
     let mut alloc = Alloc::new();
     for (name, value) in json::entries(object)? {
         let invalid = |_| format!("invalid address \"{name:.80}\": expected 40 hexadecimal digits");
         let address: Address = json::digits(&name).parse().map_err(invalid)?;
-        let entry = entry(value, notes).map_err(|why| format!("account {name}: {why}"))?;
+        let entry = entry(value, remarks).map_err(|why| format!("account {name}: {why}"))?;
+        let notes = &mut remarks.notes;
         if RESERVED.contains(&address) && !(entry.code.is_empty() && entry.storage.is_empty()) {
             notes.insert(format!("{address} gets this chain's own code and storage"));
         }
@@ -51,7 +55,7 @@ pub(super) fn parse(object: &RawValue, notes: &mut BTreeSet<String>) -> Result<A
     Ok(portable(alloc))
 }
 
-fn entry(object: &RawValue, notes: &mut BTreeSet<String>) -> Result<Entry, String> {
+fn entry(object: &RawValue, remarks: &mut Remarks) -> Result<Entry, String> {
     let mut fields = Fields::of(object)?;
     let entry = Entry {
         balance: fields.take("balance", json::number)?.unwrap_or_default(),
@@ -59,7 +63,7 @@ fn entry(object: &RawValue, notes: &mut BTreeSet<String>) -> Result<Entry, Strin
         code: fields.take("code", code)?.unwrap_or_default(),
         storage: fields.take("storage", storage)?.unwrap_or_default(),
     };
-    notes.extend(fields.0.keys().map(|name| format!("the accounts' field {name:?} is ignored")));
+    remarks.unkept.extend(fields.unread("alloc.*."));
     Ok(entry)
 }
 

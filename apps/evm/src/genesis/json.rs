@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use alloy_primitives::U256;
-use serde::de::{Deserializer as _, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 /// Returns the text of a file, with spaces in place of its comments.
@@ -63,13 +63,13 @@ pub(super) fn entries(object: &RawValue) -> Result<Vec<(String, &RawValue)>, Str
 
 /// The fields of an object that have not been read yet. Their case doesn't matter.
 #[derive(Default)]
-pub(super) struct Fields<'a>(pub(super) BTreeMap<String, &'a RawValue>);
+pub(super) struct Fields<'a>(BTreeMap<String, (String, &'a RawValue)>);
 
 impl<'a> Fields<'a> {
     pub(super) fn of(object: &'a RawValue) -> Result<Self, String> {
         let mut fields = BTreeMap::new();
         for (name, value) in entries(object)? {
-            if fields.insert(name.to_ascii_lowercase(), value).is_some() {
+            if fields.insert(name.to_ascii_lowercase(), (name.clone(), value)).is_some() {
                 return Err(format!("field {name:?} appears twice: keep one"));
             }
         }
@@ -82,8 +82,32 @@ impl<'a> Fields<'a> {
         read: impl FnOnce(&'a RawValue) -> Result<T, String>,
     ) -> Result<Option<T>, String> {
         let value = self.0.remove(&name.to_ascii_lowercase());
-        value.map(read).transpose().map_err(|why| format!("{name}: {why}"))
+        value.map(|(_, value)| read(value)).transpose().map_err(|why| format!("{name}: {why}"))
     }
+
+    /// Takes a field only if `read` has a use for it.
+    pub(super) fn take_if<T>(
+        &mut self,
+        name: &str,
+        read: impl FnOnce(&'a RawValue) -> Option<T>,
+    ) -> Option<T> {
+        let value = read(self.get(name)?)?;
+        self.0.remove(&name.to_ascii_lowercase());
+        Some(value)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&'a RawValue> {
+        self.0.get(&name.to_ascii_lowercase()).map(|(_, value)| *value)
+    }
+
+    /// Returns the names that are left, as the file spells them, each after a prefix.
+    pub(super) fn unread(&self, prefix: &str) -> Vec<String> {
+        self.0.values().map(|(name, _)| format!("{prefix}{name}")).collect()
+    }
+}
+
+pub(super) fn plain<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Result<T, String> {
+    serde_json::from_str(value.get()).map_err(|error| error.to_string())
 }
 
 /// Returns a string's content, or a number's digits.

@@ -56,6 +56,7 @@ impl Machine {
         controls.actions += 1;
         let Controls { actions, dropped, resets, .. } = controls;
         let latest = head.number;
+        let genesis = self.vm.config.first_block;
         match action {
             Action::Edit(edits) => {
                 let mut changes = Changes::default();
@@ -81,14 +82,16 @@ impl Machine {
                 controls.clock.resume(context.time);
             }
             Action::Rollback(depth) => {
-                let number = latest.checked_sub(depth).ok_or_else(|| {
-                    Refusal::Invalid(format!("invalid depth {depth}: expected at most {latest}"))
-                })?;
-                head = rewriting::rewind(state, &head, number, actions)?;
+                let most = latest - genesis;
+                if depth > most {
+                    let why = format!("invalid depth {depth}: expected at most {most}");
+                    return Err(Refusal::Invalid(why));
+                }
+                head = rewriting::rewind(state, &head, latest - depth, actions)?;
                 controls.clock.follow(head.time / 1000, context.time);
             }
             Action::Reset => {
-                head = rewriting::rewind(state, &head, 0, 0)?;
+                head = rewriting::rewind(state, &head, genesis, 0)?;
                 controls = Controls { actions, dropped, resets: resets + 1, ..Controls::default() };
             }
         }

@@ -17,6 +17,7 @@ use aether_consensus::{LocalRows, ReadRows, State};
 use alloy_primitives::{B256, Bytes, Keccak256};
 
 use crate::{
+    log_index,
     retention::{Blocks, Kept},
     rows::{self, Head},
     vm::Vm,
@@ -32,15 +33,20 @@ const RECENT_HEADERS: u64 = 256;
 /// The history of the block that is being sealed.
 pub(super) struct History {
     number: u64,
+    /// The number of the genesis block.
+    genesis: u64,
     timestamp: u64,
     pub(super) rows: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The rows that are local under all rules.
+    pub(super) own_rows: Vec<(Vec<u8>, Vec<u8>)>,
     /// The number of accounts and slots that the block has changed.
     changed: usize,
 }
 
 impl History {
-    pub(super) const fn new(number: u64, timestamp: u64) -> Self {
-        Self { number, timestamp, rows: Vec::new(), changed: 0 }
+    pub(super) const fn new(vm: &Vm, number: u64, timestamp: u64) -> Self {
+        let genesis = vm.config.first_block;
+        Self { number, genesis, timestamp, rows: Vec::new(), own_rows: Vec::new(), changed: 0 }
     }
 
     /// Writes the block's accounts and slots, and notes the values that they had. An empty value
@@ -68,12 +74,12 @@ impl History {
                 false => state.put(&key, value),
             }
             // No state comes before the genesis.
-            if self.number > 0 {
+            if self.number > self.genesis {
                 self.rows.push((rows::numbered(&rows::past_values(&key), self.number), before));
                 keys.push(Bytes::from(key));
             }
         }
-        if self.number > 0 {
+        if self.number > self.genesis {
             self.rows.push((rows::changed_keys_key(self.number), alloy_rlp::encode(&keys)));
         }
         self.changed = keys.len();
@@ -89,10 +95,13 @@ impl History {
         parent: &Head,
         is_local: bool,
     ) -> u64 {
-        let mut kept = Kept::read(&state.local(), parent);
+        let mut kept = Kept::read(&state.local(), self.genesis, parent);
         forget_from(&mut state.local(), &mut kept, self.number);
         let written = std::mem::take(&mut self.rows);
-        let budget = PRUNE_BUDGET + written.len();
+        let budget = PRUNE_BUDGET + written.len() + self.own_rows.len();
+        for (key, value) in std::mem::take(&mut self.own_rows) {
+            state.local().put(&key, value);
+        }
         let expired = self.before(vm.retention.of_state(vm.config.history));
         let mut oldest = parent.oldest_state;
         if is_local {
@@ -149,7 +158,7 @@ impl History {
     /// Takes old headers out of the agreed rows, with all that rules 1 have left of their blocks.
     fn unshare_blocks(&self, state: &mut State<'_>, kept: &mut Kept) {
         let shared = rows::read(state, rows::SHARED);
-        let mut shared = shared.unwrap_or(Blocks { start: 1, end: self.number });
+        let mut shared = shared.unwrap_or(Blocks { start: self.genesis + 1, end: self.number });
         let mut removed = 0;
         while removed < PRUNE_BUDGET && shared.start + RECENT_HEADERS <= self.number {
             let number = shared.start;
@@ -195,6 +204,13 @@ fn block_keys(rows: &dyn ReadRows, number: u64) -> BTreeSet<Vec<u8>> {
     indexes.chain(rows::transaction_keys(number, transactions.len())).collect()
 }
 
+/// Like [`block_keys`], with those of the rows that were never agreed.
+fn local_block_keys(rows: &dyn ReadRows, number: u64) -> BTreeSet<Vec<u8>> {
+    let mut keys = block_keys(rows, number);
+    keys.extend(log_index::keys_of(rows, number));
+    keys
+}
+
 /// Removes agreed rows, and may keep them as local ones. Returns the number of keys.
 fn unshare(state: &mut State<'_>, keys: BTreeSet<Vec<u8>>, keeps: bool) -> usize {
     for key in &keys {
@@ -221,10 +237,11 @@ fn remove(
 fn forget_from(local: &mut LocalRows<'_, '_>, kept: &mut Kept, first: u64) {
     for number in first..kept.next {
         remove(local, past_value_keys, number);
-        remove(local, block_keys, number);
+        remove(local, local_block_keys, number);
     }
+    let last = first.saturating_sub(1).max(kept.genesis);
     for mark in [&mut kept.pruned, &mut kept.swept, &mut kept.first_state] {
-        *mark = first.saturating_sub(1).min(*mark);
+        *mark = last.min(*mark);
     }
 }
 
@@ -260,7 +277,7 @@ fn prune_blocks(local: &mut LocalRows<'_, '_>, kept: &mut Kept, expired: u64, bu
         && is_before(local, kept.pruned + 1, expired)
     {
         kept.pruned += 1;
-        removed += remove(local, block_keys, kept.pruned);
+        removed += remove(local, local_block_keys, kept.pruned);
     }
     kept.gaps.retain(|gap| gap.end > kept.pruned + 1);
 }

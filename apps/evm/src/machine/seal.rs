@@ -10,18 +10,21 @@ use super::{block::OpenBlock, history::History};
 use crate::{
     contracts,
     decision::Decision,
-    import,
+    import, log_index,
     rows::{self, Account, Head},
     vm::{self, Vm},
 };
 
 impl OpenBlock {
-    /// Writes block 0.
+    /// Writes the first block. All later numbers and times follow from its own.
     pub(super) fn genesis(vm: &Vm, context: &Context<'_>, state: &mut State<'_>) -> Head {
         // Starting from the group's id gives every chain its own hashes.
         let state_root = B256::from(state.group().as_hash().as_bytes());
-        let mut block = Self::after(vm, state, Head { state_root, ..Head::default() }, context);
-        block.env.block.number = U256::ZERO;
+        let number = vm.config.first_block;
+        let time = vm.config.first_time * 1000;
+        let parent = Head { number, state_root, time, oldest_state: number, ..Head::default() };
+        let mut block = Self::after(vm, state, parent, context);
+        block.env.block.number = U256::from(number);
         for (&address, &balance) in &vm.config.accounts {
             let account = import::merged(state, &address, Account { balance, ..Account::EMPTY });
             block.changes.set_account(address, account);
@@ -55,10 +58,12 @@ impl OpenBlock {
             time = timestamp * 1000;
         }
         // Nothing expires on a steered chain, whose snapshots must outlast any jump in time.
-        let mut history = History::new(number, if self.controls.is_some() { 0 } else { timestamp });
+        let present = if self.controls.is_some() { 0 } else { timestamp };
+        let mut history = History::new(vm, number, present);
         let state_root = history.overwrite(state, &self.parent.state_root, self.changes.rows());
         history.rows.extend(rows::transaction_rows(number, &self.transactions));
         history.rows.extend(self.logs.index(number));
+        history.own_rows = log_index::rows_of(number, &self.transactions);
         let header = alloy_rlp::encode(self.header(state_root, context.height));
         let hash = keccak256(&header);
         state.put(&rows::header_key(number), header);
@@ -79,6 +84,7 @@ impl OpenBlock {
             oldest_state: history.store(vm, state, &self.parent, is_local),
         };
         state.put(rows::HEAD, alloy_rlp::encode(head));
+        log_index::advance(&mut state.local(), vm.config.first_block, &self.parent, &head);
         head
     }
 

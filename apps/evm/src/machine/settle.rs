@@ -26,7 +26,7 @@ impl OpenBlock {
             return;
         }
         state.put(rows::DECIDED, alloy_rlp::encode(self.number()));
-        if settings.rules < 2 || self.number() == 0 {
+        if settings.rules < 2 || self.number() == vm.config.first_block {
             self.replace_contract(vm, state);
         }
         // Under rules version 1, the only decision is to leave them.

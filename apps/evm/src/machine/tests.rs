@@ -2,9 +2,12 @@
 
 mod fees;
 mod lists;
+mod logs;
 mod steering;
 mod upgrades;
 mod voting;
+
+use std::time::Duration;
 
 use aether_consensus::{Context, State, StateMachine, conformance};
 use aether_core::SecretKey;
@@ -19,6 +22,7 @@ use crate::{
     decision::{Decision, Right},
     dev::Key,
     refusal::Refusal,
+    retention::{Kept, Retention},
     rows::{self, Account, Executed, Head, Position},
     settings::{Settings, word_of},
     votes::proto::{self, Support, Vote},
@@ -107,6 +111,12 @@ impl Trial<'_, '_> {
 
     fn apply(&mut self, command: Command) -> Result<(), Refusal> {
         self.block([command]).remove(0)
+    }
+
+    /// Lets the member prune blocks after some seconds.
+    fn keep_for(&mut self, seconds: u64) {
+        let retention = Retention { state: None, blocks: Some(Duration::from_secs(seconds)) };
+        self.machine = Machine::keeping(self.machine.vm.config.clone(), retention);
     }
 
     fn head(&self) -> Head {
@@ -233,6 +243,37 @@ fn the_hashes_of_blocks_never_change() {
                 b256!("0x848016d309d16f83b4c7954450a9211b653b859bf9b6b4975a1d1cb63f0e20b2"),
             ]
         );
+    });
+}
+
+#[test]
+fn numbers_times_and_pruning_go_on_from_the_first_block() {
+    const FIRST: u64 = 5_000_000;
+    const TIME: u64 = 9_000_000_000;
+    run(&ChainConfig { first_block: FIRST, first_time: TIME, ..config(2) }, |trial| {
+        assert_eq!((trial.head().number, trial.head().time), (FIRST, TIME * 1000));
+        assert_eq!(trial.ask("gasPrice()", &[]), U256::from(GWEI));
+        let genesis = trial.head().hash;
+        // Logs the block's number and time, and the hashes of the second and third before it.
+        let witness = trial.deploy(MEMBER, &hex!("6003 43 03 40 6002 43 03 40 42 43 5f5f a4"));
+        let seen = trial.send(MEMBER, call(witness, &[])).unwrap().logs.remove(0);
+        let [number, time, zero] = [FIRST + 2, TIME, 0].map(|word| U256::from(word).into());
+        assert_eq!(seen.topics(), [number, time, genesis, zero]);
+
+        let kept = |trial: &mut Trial<'_, '_>| {
+            let head = trial.head();
+            let kept = Kept::read(&trial.state.local(), FIRST, &head);
+            (kept.first_block(), kept.first_state)
+        };
+        assert_eq!(kept(trial), (FIRST, FIRST));
+        trial.keep_for(10);
+        trial.context.time = TIME * 1000;
+        for _ in 0..270 {
+            trial.apply(Command::Tick).unwrap();
+        }
+        assert_eq!(kept(trial), (FIRST + 261, FIRST + 261));
+        assert_eq!(trial.state.scan(&[rows::HEADER]).len(), 257);
+        assert_eq!(rows::block_hash(&*trial.state, FIRST), Some(genesis));
     });
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use aether_consensus::SubmitError;
-use alloy_primitives::Bytes;
+use alloy_primitives::{B256, Bytes};
 use serde::Serialize;
 
 use crate::{chain::ChainError, metrics::Outcome, refusal::Refusal, retention::NotKept};
@@ -75,6 +75,15 @@ impl Error {
         let message =
             "The transaction was added to the transaction pool but wasn't processed in time";
         Self { data: Some(Bytes::copy_from_slice(hash)), ..Self::new(4, message) }
+    }
+
+    /// The member has taken a transaction, and then found that it is cut off.
+    pub(super) fn cut_off_with(hash: B256) -> Self {
+        let message = format_args!(
+            "no quorum of validators answers this node, and transaction {hash} may still be \
+             executed: ask another node for its receipt"
+        );
+        Self { data: Some(hash.into()), ..Self::unavailable(message) }
     }
 
     pub(super) fn reverted(output: Bytes) -> Self {

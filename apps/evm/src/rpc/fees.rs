@@ -24,8 +24,14 @@ pub(super) fn history(reading: &Reading<'_>, params: &Params) -> Answer {
         let message = format_args!("request beyond head block: requested {newest}, head {head}");
         return Err(Error::failed(message));
     }
+    let existing = (newest + 1).saturating_sub(reading.genesis());
+    if existing == 0 {
+        let first = reading.genesis();
+        let message = format_args!("request before first block: requested {newest}, first {first}");
+        return Err(Error::failed(message));
+    }
     let most = if percentiles.is_empty() { MAX_BLOCKS } else { MAX_BLOCKS_WITH_REWARDS };
-    let count = params.required::<U64>(0)?.to::<u64>().min(most).min(newest + 1);
+    let count = params.required::<U64>(0)?.to::<u64>().min(most).min(existing);
     // The answer may start later than was asked, and says where.
     let is_kept = |number: &u64| reading.kept().check_blocks(*number..=*number).is_ok();
     let kept = (newest + 1 - count..=newest).rev().take_while(is_kept);

@@ -1,13 +1,12 @@
 //! Searching logs. The results are limited, not the range of blocks.
 
-use std::{iter::Peekable, ops::RangeInclusive, time::Duration};
+use std::{ops::RangeInclusive, time::Duration};
 
-use aether_consensus::{KeyValues, ReadRows};
 use alloy_eips::BlockId;
 use alloy_rpc_types_eth::{Filter, FilterBlockOption, Log};
 
 use super::{Answer, Cost, Rpc, answer, blocks, error::Error, reading::Reading};
-use crate::{env::now, rows};
+use crate::{env::now, log_index::Search};
 
 /// The most logs in an answer, unless they are all in one block, and the most bytes of their data.
 const MAX_LOGS: usize = 10_000;
@@ -25,38 +24,20 @@ pub(super) fn check(filter: &Filter) -> Result<(), Error> {
     }
 }
 
-/// The numbers of the blocks that may have a match, in order: a merge of the filter's indexes.
-struct Candidates<'a>(Vec<(usize, Peekable<KeyValues<'a>>)>);
-
-impl<'a> Candidates<'a> {
-    fn new(reading: &Reading<'a>, filter: &Filter, blocks: &RangeInclusive<u64>) -> Self {
-        let prefixes: Vec<Vec<u8>> = match (filter.address.len(), filter.topics[0].len()) {
-            (0, 0) => vec![rows::TRANSACTIONS.to_vec()],
-            (0, _) => filter.topics[0].iter().map(rows::logs_by_topic).collect(),
-            _ => filter.address.iter().map(rows::logs_by_address).collect(),
-        };
-        let index = |prefix: Vec<u8>| {
-            let start = rows::numbered(&prefix, *blocks.start());
-            let end = rows::numbered(&prefix, blocks.end() + 1);
-            (prefix.len(), ReadRows::range(reading.rows, &start..&end).peekable())
-        };
-        Self(prefixes.into_iter().map(index).collect())
-    }
-}
-
-impl Iterator for Candidates<'_> {
-    type Item = u64;
-
-    fn next(&mut self) -> Option<u64> {
-        let number =
-            |skip: usize, key: &[u8]| key[skip..].first_chunk().copied().map(u64::from_be_bytes);
-        let firsts = self.0.iter_mut().filter_map(|(skip, index)| number(*skip, &index.peek()?.0));
-        let least = firsts.min()?;
-        for (skip, index) in &mut self.0 {
-            while index.next_if(|(key, _)| number(*skip, key) == Some(least)).is_some() {}
+/// Returns the matching logs of a block at which a search has stayed.
+fn logs_in(reading: &Reading<'_>, filter: &Filter, search: &Search<'_>, number: u64) -> Vec<Log> {
+    let header = blocks::sealed(reading, number);
+    let header = header.filter(|header| filter.matches_bloom(header.logs_bloom));
+    let mut logs = Vec::new();
+    if let Some(header) = header.filter(|header| !header.logs_bloom.is_zero()) {
+        for (index, executed) in search.transactions(number) {
+            if executed.logs.iter().any(|log| filter.matches(log)) {
+                let all = blocks::logs_of(&header, index, &executed).into_iter();
+                logs.extend(all.filter(|log| filter.matches(&log.inner)));
+            }
         }
-        Some(least)
     }
+    logs
 }
 
 /// Returns the matching logs of as many whole blocks as the limits allow, at least one, and the
@@ -72,24 +53,24 @@ pub(super) fn search(
     }
     let mut data = 0;
     let deadline = now() + MAX_SEARCH;
-    for number in Candidates::new(reading, filter, &range) {
-        let header = blocks::sealed(reading, number);
-        let header = header.filter(|header| filter.matches_bloom(header.logs_bloom));
-        let mut logs = Vec::new();
-        if let Some(header) = header.filter(|header| !header.logs_bloom.is_zero()) {
-            for (index, executed) in (0..).zip(rows::transactions(reading.rows, number)) {
-                if executed.logs.iter().any(|log| filter.matches(log)) {
-                    let all = blocks::logs_of(&header, index, &executed).into_iter();
-                    logs.extend(all.filter(|log| filter.matches(&log.inner)));
-                }
-            }
+    let mut search = Search::new(reading.rows, &reading.head, filter, *range.end());
+    let mut number = *range.start();
+    while number <= *range.end() {
+        if number > *range.start() && now() > deadline {
+            return (found, number - 1);
         }
+        let next = search.skip(number);
+        if next > number {
+            number = next;
+            continue;
+        }
+        let mut logs = logs_in(reading, filter, &search, number);
         data += logs.iter().map(|log| log.inner.data.data.len()).sum::<usize>();
-        let is_full = !found.is_empty() && (found.len() + logs.len() > MAX_LOGS || data > MAX_DATA);
-        if is_full || (number > *range.start() && now() > deadline) {
+        if !found.is_empty() && (found.len() + logs.len() > MAX_LOGS || data > MAX_DATA) {
             return (found, number - 1);
         }
         found.append(&mut logs);
+        number += 1;
     }
     (found, *range.end())
 }

@@ -46,8 +46,13 @@ impl<'a> Reading<'a> {
         self.vm.config.is_dev.then(|| self.rows.read(rows::CONTROLS))?
     }
 
+    /// Returns the number of the chain's first block.
+    pub(super) const fn genesis(&self) -> u64 {
+        self.vm.config.first_block
+    }
+
     pub(super) fn kept(&self) -> &Kept {
-        self.kept.get_or_init(|| Kept::read(self.rows, &self.head))
+        self.kept.get_or_init(|| Kept::read(self.rows, self.genesis(), &self.head))
     }
 
     /// Notes that the answer depends on these blocks, and returns whether this member has them.
@@ -60,7 +65,7 @@ impl<'a> Reading<'a> {
     pub(super) const fn resolve(&self, block: BlockNumberOrTag) -> u64 {
         match block {
             BlockNumberOrTag::Number(number) => number,
-            BlockNumberOrTag::Earliest => 0,
+            BlockNumberOrTag::Earliest => self.genesis(),
             _ => self.head.number,
         }
     }
@@ -69,7 +74,10 @@ impl<'a> Reading<'a> {
     pub(super) fn find(&self, block: BlockId) -> Option<u64> {
         match block {
             BlockId::Hash(hash) => rows::read(self.rows, &rows::block_hash_key(&hash.block_hash)),
-            BlockId::Number(tag) => Some(self.resolve(tag)).filter(|at| *at <= self.head.number),
+            BlockId::Number(tag) => {
+                let all = self.genesis()..=self.head.number;
+                Some(self.resolve(tag)).filter(|number| all.contains(number))
+            }
         }
     }
 

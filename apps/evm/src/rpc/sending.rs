@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, future, sync::Arc, time::Duration, vec};
 
-use aether_consensus::SubmitError;
+use aether_consensus::{Freshness, SubmitError};
 use alloy_consensus::Transaction as _;
 use alloy_primitives::{Address, B256, Bytes, U64};
 use futures::{
@@ -31,6 +31,8 @@ const SYNC_WAIT: Duration = Duration::from_secs(20);
 const MAX_SYNC_WAIT: Duration = Duration::from_secs(60);
 /// How long a transaction that has left the mempool waits for the group's word on it.
 const VERDICT_WAIT: Duration = Duration::from_secs(5);
+/// How long after a barrier a member takes transactions without another.
+const TRUST: Duration = Duration::from_secs(1);
 
 /// Work for all transactions of a batch. It runs at most once, and only while one waits for it.
 type Lazy<T> = Shared<BoxFuture<'static, Result<T, SubmitError>>>;
@@ -56,6 +58,10 @@ impl Batch {
     /// Whether the block at a height is known to be later than the batch.
     fn precedes(&self, height: u64) -> bool {
         matches!(self.height.peek(), Some(Ok(Some(arrival))) if *arrival < height)
+    }
+
+    fn is_cut_off(&self) -> bool {
+        matches!(self.height.peek(), Some(Ok(None)))
     }
 }
 
@@ -124,7 +130,7 @@ impl Rpc {
             .map(|request| to_send(request).filter(|_| !self.is_read_only))
             .collect();
         let raw: Vec<_> = sends.iter().flatten().flatten().map(|(raw, _)| raw.clone()).collect();
-        let mut taken = self.enqueue(raw).await.map_err(Error::from);
+        let mut taken = self.enqueue(raw).await;
         let mut submitted = |patience: Option<Duration>| {
             let next = taken.as_mut().map_err(|error| error.clone())?.next();
             Ok(Submitted { patience, ..next.expect("each transaction has a result")? })
@@ -133,15 +139,32 @@ impl Rpc {
         sends.map(|send| Some(send?.and_then(|(_, patience)| submitted(patience)))).collect()
     }
 
+    /// Fails at a member that can't tell which nonces and funds are used elsewhere.
+    async fn check_current(&self) -> Result<(), Error> {
+        let publisher = &self.chain.publisher;
+        if self.serves_stale_reads || publisher.was_current_within(TRUST) {
+            return Ok(());
+        }
+        let why = match publisher.catch_up().await.map_err(ChainError::from)? {
+            Freshness::Current => return Ok(()),
+            Freshness::CutOff => "no quorum of validators answers this node",
+            _ => "this node is still catching up",
+        };
+        Err(Error::unavailable(format_args!("{why}, so it takes no transactions")))
+    }
+
     async fn enqueue(
         &self,
         raw: Vec<Bytes>,
-    ) -> Result<vec::IntoIter<Result<Submitted, Refusal>>, ChainError> {
+    ) -> Result<vec::IntoIter<Result<Submitted, Refusal>>, Error> {
         if raw.is_empty() {
             return Ok(Vec::new().into_iter());
         }
         let mempool = &self.chain.mempool;
-        let added = mempool.add(&self.chain.snapshot().await?, raw).await?;
+        self.chain.snapshot().await?;
+        self.check_current().await?;
+        let added = mempool.add(&self.chain.snapshot().await?, raw).await;
+        let added = added.map_err(ChainError::from)?;
         let hashes = added.iter().flatten().map(Pending::hash).collect();
         let batch = Arc::new(Batch::new(mempool, hashes));
         let submitted = added.into_iter().map(|pending| match pending? {
@@ -176,6 +199,9 @@ impl Rpc {
             }
             Some(Fate::Refused(refusal)) => return Err(refusal.into()),
             Some(Fate::Replaced) => return Err(Refusal::Underpriced.into()),
+            None if batch.is_cut_off() && !self.serves_stale_reads => {
+                return Err(Error::cut_off_with(hash));
+            }
             _ if patience.is_none() => return answer(hash),
             _ => {}
         }

@@ -96,7 +96,7 @@ fn replay(
     options: &GethDebugTracingOptions,
     mut keep: impl FnMut(B256, GethTrace) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let parent = header.number.checked_sub(1);
+    let parent = header.number.checked_sub(1).filter(|parent| *parent >= reading.genesis());
     let parent = parent.ok_or_else(|| Error::failed("genesis is not traceable"))?;
     let mut state = CacheDB::new(reading.state(BlockId::number(parent))?.building_on(parent));
     let env = reading.vm.past_env(&state, header);

@@ -6,7 +6,9 @@ use aether_mesh::Node;
 use alloy_primitives::hex;
 use serde_json::{Value, json};
 
-use crate::support::{Member, RECORDER, address, call, config, deploy, nodes, pay, until, word};
+use crate::support::{
+    Member, RECORDER, address, call, config, deploy, nodes, pay, sign, until, word,
+};
 
 /// Reverts before the second in its input.
 const LOCK: &[u8] = &hex!("5f35 42 10 6008 57 00 5b 5f5f fd");
@@ -31,11 +33,11 @@ async fn attempt(member: &Member, method: &str, params: Value) -> Value {
     member.respond(json!({ "id": 1, "method": method, "params": params })).await
 }
 
-/// Starts a follower that serves no stale reads, and waits until it has all its links.
+/// Starts a follower, and waits until it has all its links.
 async fn follow(node: &Node, validator: &Member) -> Member {
     let genesis = validator.0.chain().group().genesis();
     let chain = Chain::open(node, genesis, Options::default()).await.expect("it opens");
-    let follower = Member(Rpc::new(chain).stale_reads(false));
+    let follower = Member(Rpc::new(chain));
     let id = validator.ask("eth_newFilter", json!([{}])).await;
     let finds_it =
         async || attempt(&follower, "eth_getFilterChanges", json!([id])).await["result"].is_array();
@@ -82,12 +84,57 @@ async fn reads_and_filters_go_on_at_any_member() {
     };
     until("a refusal", refuses).await;
     members[1].ask("eth_getBalance", json!([address(0), "0x1"])).await;
+    let raw = json!([sign(1, pay(0))]);
+    assert_eq!(
+        members[1].error("eth_sendRawTransaction", raw.clone()).await,
+        "-32002 no quorum of validators answers this node, so it takes no transactions"
+    );
     let stale = Member(members[1].0.clone().stale_reads(true));
+    assert_eq!(stale.ask("txpool_status", json!([])).await["pending"], "0x0");
+    stale.ask("eth_sendRawTransaction", raw).await;
     stale.ask("eth_getBalance", balance).await;
     assert!(stale.ask("eth_syncing", json!([])).await.is_object());
     for method in ["eth_getFilterChanges", "eth_getFilterLogs", "eth_uninstallFilter"] {
         assert!(stale.error(method, json!(["0x1"])).await.starts_with("-32002"), "{method}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_loses_its_quorum_returns_no_hash() {
+    let members = Member::start("lost", 2, &config()).await;
+    let answers = async || attempt(&members[0], "eth_gasPrice", json!([])).await["error"].is_null();
+    until("a quorum", answers).await;
+    members[1].0.chain().group().clone().shutdown().await;
+    // Depending on when it notices, the member has taken the transaction or not.
+    let error = members[0].error("eth_sendRawTransaction", json!([sign(0, pay(0))])).await;
+    assert!(error.starts_with("-32002 no quorum") && !error.contains("again"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_make_no_blocks() {
+    let members = Member::start("reads", 2, &config()).await;
+    let receipt = members[0].send(0, deploy(0, RECORDER)).await;
+    let hash = json!([receipt["transactionHash"]]);
+    let height = async || members[1].0.chain().group().barrier().await.expect("it runs").height;
+    let before = height().await;
+    const ROUNDS: u64 = 20;
+    for _ in 0..ROUNDS {
+        for (method, params) in [
+            ("eth_getBalance", json!([address(0), "latest"])),
+            ("eth_getTransactionCount", json!([address(0), "pending"])),
+            ("eth_call", json!([{ "to": address(9) }])),
+            ("eth_estimateGas", json!([{ "to": address(9) }])),
+            ("eth_getLogs", json!([{ "fromBlock": "earliest" }])),
+            ("eth_getTransactionReceipt", json!([word(0)])),
+            ("eth_getTransactionByHash", hash.clone()),
+            ("eth_syncing", json!([])),
+        ] {
+            members[1].ask(method, params).await;
+        }
+    }
+    // The group also makes a few blocks of its own, to certify its state.
+    let made = height().await - before;
+    assert!(made < ROUNDS, "{made} blocks");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,8 +1,10 @@
 //! Importing and exporting genesis files.
 
 use aether_consensus::Options;
-use aether_evm::{Address, Chain, Command, GenesisFile, MULTICALL3, Rpc, U256};
-use alloy_primitives::{hex, keccak256};
+use aether_evm::{
+    Address, Chain, Command, Decision, GenesisFile, MULTICALL3, Rpc, U256, proofs::Subject,
+};
+use alloy_primitives::{U64, hex, keccak256};
 use serde_json::{Value, json};
 
 use crate::{
@@ -83,6 +85,130 @@ fn faults_are_named() {
     assert_eq!(besu.notes().count(), 1);
 }
 
+/// Returns the gas price, the contract size, and the keys that are named as not kept.
+fn settings_of(mut file: Value) -> (u64, Option<Decision>, String) {
+    file["alloc"] = file["alloc"].as_object().cloned().unwrap_or_default().into();
+    let file = parse(&file.to_string());
+    let config = file.full_config(1);
+    // The command sends the node a file of its own writing.
+    assert_eq!(parse(&file.to_json()).full_config(1), config);
+    let unkept = file.notes().find_map(|note| note.split_once("are not kept: "));
+    (config.gas_price, config.decisions.last().copied(), unkept.unzip().1.unwrap_or("").to_owned())
+}
+
+#[test]
+fn each_setting_is_kept_or_named() {
+    const PRICED: u64 = 1_000_000_000;
+    let sizes = json!([{ "block": 0, "size": 35 }, { "block": 50, "size": 48 }]);
+    let transitions = json!([
+        { "block": 9, "contractsizelimit": 64, "gasPriceEnabled": true, "blockperiodseconds": 1 },
+    ]);
+    for (number, config, price, kib, unkept) in [
+        (0, json!({ "isQuorum": true, "txnSizeLimit": 64 }), 0, None, "config.txnSizeLimit"),
+        (0, json!({ "maxCodeSize": 35, "maxCodeSizeChangeBlock": 0 }), 0, Some(35), ""),
+        (0, json!({ "isQuorum": false, "maxCodeSize": 35 }), PRICED, None, "config.maxCodeSize"),
+        (0, json!({ "maxCodeSize": 999 }), 0, None, "config.maxCodeSize"),
+        (60, json!({ "maxCodeSizeConfig": sizes }), 0, Some(48), ""),
+        (
+            0,
+            json!({ "maxCodeSizeConfig": sizes }),
+            0,
+            Some(35),
+            "config.maxCodeSizeConfig[block 50].size",
+        ),
+        (
+            60,
+            json!({ "maxCodeSize": 35, "transitions": transitions }),
+            PRICED,
+            Some(64),
+            "config.transitions[block 9].blockperiodseconds",
+        ),
+        (0, json!({ "enableGasPriceBlock": 0 }), PRICED, None, ""),
+        (0, json!({ "enableGasPriceBlock": 7 }), 0, None, "config.enableGasPriceBlock"),
+        (
+            0,
+            json!({ "zeroBaseFee": true, "contractSizeLimit": 32_768, "transitions": {} }),
+            0,
+            Some(32),
+            "config.transitions",
+        ),
+    ] {
+        let size = kib.map(|kib| Decision::ContractSize(kib * 1024));
+        let found = settings_of(json!({ "number": number, "config": config }));
+        assert_eq!(found, (price, size, unkept.to_owned()), "{config}");
+    }
+    let alloc = json!({ address(0).to_string(): { "privateKey": "1" } });
+    let file = json!({ "alloc": alloc, "madeUp": 1, "timestamp": 5, "config": { "qbft": {} } });
+    assert_eq!(settings_of(file).2, "alloc.*.privateKey, config.qbft, madeUp, timestamp");
+}
+
+#[test]
+fn a_file_names_its_first_block() {
+    for (text, start) in [
+        (r#""number":"0x10","timestamp":"0x20""#, (16, 32)),
+        (r#""config":{"aether":{"exportedBlock":7}}"#, (7, 0)),
+        (r#""number":0,"timestamp":5,"config":{"aether":{"exportedBlock":7}}"#, (0, 0)),
+        (r#""number":1,"timestamp":1700000000000000000,"config":{"isQuorum":true}"#, (1, 0)),
+    ] {
+        let file = parse(&format!("{{{text},\"alloc\":{{}}}}"));
+        let config = file.full_config(1);
+        assert_eq!((config.first_block, config.first_time), start, "{text}");
+        // A program that founded its chain with `config` must find it again.
+        assert_eq!(file.config(1), parse(r#"{"alloc":{}}"#).config(1));
+    }
+    let error = GenesisFile::parse(br#"{"number":"0xffffffffffffffff","alloc":{}}"#).unwrap_err();
+    assert!(error.to_string().contains("number: invalid first block"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_goes_on_from_the_block_of_its_file() {
+    const FIRST: u64 = 5_000_000;
+    let at = |number: u64| json!(U64::from(number));
+    let alloc = json!({
+        address(0).to_string(): { "balance": U256::from(u128::MAX) },
+        CONTRACT.to_string(): { "code": hex::encode(RECORDER) },
+    });
+    let file = parse(&json!({ "number": FIRST, "alloc": alloc }).to_string());
+    let nodes = nodes("moved", 1).await;
+    file.stage(&nodes[0], "moved").await.unwrap();
+    let member = Member::start_on(&nodes, "moved", &file.full_config(CHAIN_ID)).await.remove(0);
+    let receipt = member.send(0, call(0, CONTRACT, word(9).as_slice())).await;
+    let number = &receipt["blockNumber"];
+    let hash = &receipt["transactionHash"];
+    assert!(serde_json::from_value::<U64>(number.clone()).unwrap() > U64::from(FIRST));
+    for (method, params, pointer, expected) in [
+        ("eth_getBlockByNumber", json!(["earliest", false]), "/number", at(FIRST)),
+        ("eth_getBlockByNumber", json!([at(FIRST - 1), false]), "", Value::Null),
+        ("eth_getUncleCountByBlockNumber", json!(["0x0"]), "", Value::Null),
+        ("eth_getStorageAt", json!([CONTRACT, "0x0", "earliest"]), "", json!(word(0))),
+        ("eth_getLogs", json!([{ "fromBlock": "0x0" }]), "", receipt["logs"].clone()),
+        ("eth_feeHistory", json!(["0x400", "latest"]), "/oldestBlock", at(FIRST)),
+        ("debug_traceTransaction", json!([hash]), "/failed", json!(false)),
+        ("ots_getTransactionBySenderAndNonce", json!([address(0), "0x0"]), "", hash.clone()),
+        ("ots_searchTransactionsBefore", json!([address(0), 0, 5]), "/lastPage", json!(true)),
+        ("ots_searchTransactionsAfter", json!([address(0), 0, 5]), "/txs/0/hash", hash.clone()),
+    ] {
+        assert_eq!(member.ask(method, params).await.pointer(pointer), Some(&expected), "{method}");
+    }
+    for (method, params, why) in [
+        ("eth_getBalance", json!([address(0), "0x1"]), "header not found"),
+        ("eth_feeHistory", json!(["0x1", "0x1"]), "before first block"),
+        ("debug_traceBlockByNumber", json!(["earliest"]), "genesis is not traceable"),
+    ] {
+        let error = member.error(method, params).await;
+        assert!(error.contains(why), "{error}");
+    }
+    let chain = member.0.chain();
+    assert_eq!(chain.oldest_block_and_state().await.unwrap(), (FIRST, FIRST));
+    let proved = chain.prove(Subject::Receipt(serde_json::from_value(hash.clone()).unwrap()));
+    assert!(soon("a proof", proved).await.unwrap().is_some());
+
+    let next = parse(&chain.export().await.unwrap().to_json()).full_config(CHAIN_ID);
+    let last = member.ask("eth_getBlockByNumber", json!([at(next.first_block), false])).await;
+    assert!(next.first_block > FIRST);
+    assert_eq!(last["timestamp"], at(next.first_time));
+}
+
 const CONTRACT: Address = Address::repeat_byte(0xcc);
 
 fn large_file() -> GenesisFile {
@@ -106,7 +232,10 @@ async fn exported(chain: &Chain) -> Value {
     until("the genesis block", async || chain.block_number().is_some()).await;
     let text = chain.export().await.expect("it has a block").to_json();
     let mut file: Value = serde_json::from_str(&text).expect("it is JSON");
-    file["config"]["aether"]["exportedBlock"].take();
+    for moving in ["/config/aether/exportedBlock", "/number"] {
+        file.pointer_mut(moving).expect("it has the key").take();
+    }
+    file.as_object_mut().expect("it is an object").remove("timestamp");
     file
 }
 

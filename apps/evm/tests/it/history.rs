@@ -196,8 +196,10 @@ async fn a_member_answers_like_an_archive_or_says_what_it_lacks() {
     for (member, marks) in members[1..].iter().zip(["-------bb#", "bbbbbb----", "------####"]) {
         assert_eq!(compare(&members[0], member).await, marks);
     }
-    // What is pruned is gone from the disk: each key but that of the note has a recent number.
-    for (key, _) in local_rows(&nodes[1], &genesis).iter().filter(|(key, _)| key[33] != b'K') {
+    // What is pruned is gone from the disk: each key but those of the notes has a recent number.
+    for (key, _) in
+        local_rows(&nodes[1], &genesis).iter().filter(|(key, _)| !b"KL".contains(&key[33]))
+    {
         let end = if key[33] == b't' { key.len() - 8 } else { key.len() };
         assert!(u64::from_be_bytes(*key[..end].last_chunk().unwrap()) > 285, "{key:?}");
     }

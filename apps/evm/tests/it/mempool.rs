@@ -81,7 +81,8 @@ async fn without_a_quorum_a_transaction_is_known_and_outlives_all_nodes() {
     let raw = sign(0, pay(0));
     share(&members[0], &raw).await;
     let pending = json!([address(0), "pending"]);
-    until_result(&members[1], "eth_getTransactionCount", pending, |nonce| nonce == "0x1").await;
+    let stale = Member(members[1].0.clone().stale_reads(true));
+    until_result(&stale, "eth_getTransactionCount", pending, |nonce| nonce == "0x1").await;
     stop(&members[0]).await;
     stop(&members[1]).await;
     until_final(&Member::start_on(&nodes, "standing", &config()).await[2], &raw).await;

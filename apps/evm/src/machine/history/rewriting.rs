@@ -7,6 +7,7 @@ use alloy_primitives::{Bytes, keccak256};
 
 use super::{block_keys, past_value_keys};
 use crate::{
+    log_index,
     refusal::Refusal,
     rows::{self, Head, Position},
 };
@@ -76,9 +77,10 @@ pub(in crate::machine) fn rewind(
     }
     let hash = header.hash_slow();
     let time = header.timestamp * 1000;
-    let head = Head { number, hash, state_root: header.state_root, time, ..*head };
-    state.put(rows::HEAD, alloy_rlp::encode(head));
-    Ok(head)
+    let earlier = Head { number, hash, state_root: header.state_root, time, ..*head };
+    state.put(rows::HEAD, alloy_rlp::encode(earlier));
+    log_index::rewind(&mut state.local(), head, &earlier);
+    Ok(earlier)
 }
 
 /// Undoes the last block. Code stays, since it is stored by its hash.
@@ -87,6 +89,9 @@ fn drop_block(state: &mut State<'_>, number: u64) {
     for key in changed.unwrap_or_default() {
         let before = state.get(&rows::numbered(&rows::past_values(&key), number));
         set(state, &key, before.unwrap_or_default());
+    }
+    for key in log_index::keys_of(state, number) {
+        state.local().remove(&key);
     }
     let mut keys = block_keys(state, number);
     keys.extend(past_value_keys(state, number));
