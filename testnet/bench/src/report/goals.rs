@@ -223,6 +223,7 @@ pub const GOALS: &[Goal] = &[
     at_most("evm-growth/call", 1.0),
     at_most("evm-growth/old-call", 1.0),
     at_most("evm-growth/receipt", 1.0),
+    at_most("evm-growth/logs", 1.0),
     at_least("program/puts", 0.95),
     at_least("program/gets", 0.95),
     at_least("program/payments", 0.95),

@@ -19,11 +19,15 @@ use crate::groups::{Application, ElectiveMember, GROUP, Member};
 pub(super) const CHAIN: Kind =
     Kind { id: ReplicationKind::Chain, command: "aether evm", path: "chains", ..GROUP };
 
-pub(crate) struct ChainApplication(Retention);
+pub(crate) struct ChainApplication {
+    retention: Retention,
+    stale_reads: bool,
+}
 
 impl ChainApplication {
     pub(crate) fn new(sources: &Sources) -> Result<Self, SettingsError> {
-        sources.section::<EvmSettings>()?.retention(sources).map(Self)
+        let settings = sources.section::<EvmSettings>()?;
+        Ok(Self { retention: settings.retention(sources)?, stale_reads: settings.stale_reads })
     }
 }
 
@@ -46,11 +50,11 @@ impl Application for ChainApplication {
         genesis: &'a Genesis,
         options: Options,
     ) -> BoxFuture<'a, Result<Arc<dyn Member>, String>> {
-        let retention = self.0;
+        let Self { retention, stale_reads } = *self;
         async move {
             let chain = Chain::open_keeping(node, genesis, options, retention).await;
             let chain = chain.map_err(|error| error_chain(&error))?;
-            Ok(Arc::new(ChainMember(Rpc::new(chain))) as Arc<dyn Member>)
+            Ok(Arc::new(ChainMember(Rpc::new(chain).stale_reads(stale_reads))) as Arc<dyn Member>)
         }
         .boxed()
     }

@@ -41,7 +41,7 @@ impl Default for EvmSettings {
             certificate: None,
             key: None,
             hold_answers: true,
-            stale_reads: true,
+            stale_reads: false,
             keep_state: None,
             keep_blocks: None,
         }
@@ -106,8 +106,8 @@ impl Section for EvmSettings {
         ),
         key(
             "evm.stale_reads",
-            "Answer from the last block while no quorum of validators can be reached. Turn it off \
-             behind a load balancer, so that answers never go back.",
+            "Answer from the last block, and take transactions, while no quorum of validators can \
+             be reached. Answers may then be old. Default: false.",
             "true",
         ),
         key(

@@ -36,7 +36,7 @@ pub(super) async fn listen(
                 None => first.get().await.map_err(|error| error.to_string())?.ok_or(NO_CHAIN)?,
             };
             let rpc = rpc_of(&entry).map_err(|problem| problem.detail)?;
-            Ok(rpc.hold_answers(settings.hold_answers).stale_reads(settings.stale_reads))
+            Ok(rpc.hold_answers(settings.hold_answers))
         }
     });
     let mut server = server.origins(settings.origins).hosts(settings.hosts);

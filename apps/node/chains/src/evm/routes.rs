@@ -5,7 +5,7 @@ mod votes;
 
 use std::time::Duration;
 
-use aether_consensus::SubmitError;
+use aether_consensus::{Freshness, SubmitError};
 use aether_evm::{
     ChainConfig, ChainError, GenesisFile, MULTICALL3, RULES, Rpc,
     proofs::Subject,
@@ -40,6 +40,9 @@ use crate::groups::{GroupEntry, ProofFile, Proved, found, outdated_nodes, with_d
 
 const TAG: Tag = Tag::of_resources("chains", "Groups that run Ethereum's virtual machine.");
 
+/// The pause after a barrier that no quorum has answered.
+const BARRIER_PAUSE: Duration = Duration::from_millis(200);
+
 pub(super) fn table() -> Routes {
     Routes::new(&TAG)
         .reader(routes!(list))
@@ -56,6 +59,14 @@ pub(super) fn table() -> Routes {
 
 fn invalid(why: impl ToString) -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why.to_string())
+}
+
+/// Waits until this node has every block that was final before the call.
+async fn catch_up(rpc: &Rpc) -> Result<(), SubmitError> {
+    while rpc.chain().group().barrier().await?.freshness != Freshness::Current {
+        tokio::time::sleep(BARRIER_PAUSE).await;
+    }
+    Ok(())
 }
 
 /// Founds a chain with this node as a validator. Other nodes join with the group's ticket.
@@ -79,7 +90,8 @@ async fn create(
 fn configure(new: &NewChain, file: Option<&GenesisFile>) -> Result<ChainConfig, Problem> {
     let chain_id = new.chain_id.or_else(|| file?.chain_id());
     let chain_id = chain_id.map_or_else(random_chain_id, Ok).map_err(invalid)?;
-    let mut config = file.map_or_else(|| ChainConfig::new(chain_id), |file| file.config(chain_id));
+    let mut config =
+        file.map_or_else(|| ChainConfig::new(chain_id), |file| file.full_config(chain_id));
     config.rules = new.rules.unwrap_or(RULES);
     config.decisions.extend(votes::parse(&new.decisions)?);
     let balance = |(address, wei): (&String, &String)| {
@@ -166,7 +178,7 @@ async fn show(State(api): State<Api>, Path(chain): Path<String>) -> Result<Json<
 }
 
 /// Calls a method of Ethereum's JSON-RPC that only reads, and returns its `result` or `error`. It
-/// sees this node's latest block; other nodes may be ahead.
+/// sees every block that any node has shown before, unless `evm.stale_reads` is on.
 #[utoipa::path(post, path = "/v1/chains/{chain}/query", request_body = ChainQuery,
     params(("chain" = String, Path, description = "The id, or the name if it is unique.")),
     responses((status = 200, body = serde_json::Value)))]
@@ -235,6 +247,7 @@ async fn prove(
     };
     let rpc = rpc_of(&find(&api.groups, &chain).await?)?;
     let proved = with_deadline(deadline_seconds, async {
+        catch_up(&rpc).await?;
         let proof = match rpc.chain().prove(subject).await {
             Ok(proof) => Ok(proof),
             Err(ChainError::NotKept(why)) => Err(Problem::new(StatusCode::GONE, why.to_string())),

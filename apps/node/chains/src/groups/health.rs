@@ -39,7 +39,7 @@ impl Replicated for GroupEntry {
     }
 
     fn is_ready<'a>(&'a self, _: Subject<'a>) -> BoxFuture<'a, bool> {
-        self.condition().map(|condition| !condition.is_outage()).boxed()
+        self.condition().map(|condition| !condition.is_outage() && !self.is_importing()).boxed()
     }
 
     fn describe<'a>(&'a self, subject: Subject<'a>) -> BoxFuture<'a, ReplicaHealth> {

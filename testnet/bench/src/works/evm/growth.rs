@@ -31,6 +31,7 @@ const ROUND: u64 = 10_000;
 const PROBES: usize = 500;
 /// The factor by which memory and the time of a call may grow after the first step.
 const MAX_GROWTH: f64 = 1.5;
+const TRANSFER: &str = "Transfer(address,address,uint256)";
 
 /// What a call can ask about later: a transaction, and a holder of the token.
 struct Landmark {
@@ -59,14 +60,15 @@ fn round(senders: &mut Senders, token: Address, first: u64, count: u64) -> (Phas
     (phase, landmarks)
 }
 
-/// Returns the median milliseconds of `eth_call`, of the same at an old block, and of a receipt.
+/// Returns the median milliseconds of `eth_call`, of the same at an old block, of a receipt, and of
+/// one holder's logs in the whole chain.
 async fn probe(
     address: SocketAddr,
     token: Address,
     landmarks: &[Landmark],
-) -> anyhow::Result<[f64; 3]> {
+) -> anyhow::Result<[f64; 4]> {
     let mut client = Client::connect(address).await?;
-    let mut times: [Vec<f64>; 3] = Default::default();
+    let mut times: [Vec<f64>; 4] = Default::default();
     let mut time = async |kind: usize, method, params: Value| {
         let began = now();
         let result = client.call(method, params).await?;
@@ -83,6 +85,10 @@ async fn probe(
         let balance = time(0, "eth_call", json!([call, "latest"])).await?;
         ensure!(balance == json!(B256::with_last_byte(1)), "{holder} has {balance}");
         time(1, "eth_call", json!([call, receipt["blockNumber"]])).await?;
+        let topics = json!([keccak256(TRANSFER), null, holder.into_word()]);
+        let filter = json!({ "fromBlock": "earliest", "address": token, "topics": topics });
+        let logs = time(3, "eth_getLogs", json!([filter])).await?;
+        ensure!(logs.as_array().is_some_and(|logs| logs.len() == 1), "{holder} has logs {logs}");
     }
     Ok(times.map(|times| median(times).unwrap_or_default()))
 }
@@ -102,7 +108,7 @@ pub(crate) async fn measure(size: Size, report: &mut Report) -> anyhow::Result<(
     for phase in &funding {
         play(&addresses, phase).await?;
     }
-    println!("transactions  per second  memory, MiB  peak  call, ms  old call  receipt");
+    println!("transactions  per second  memory, MiB  peak  call, ms  old call  receipt  logs");
     let mut landmarks = Vec::new();
     let mut steps = Vec::new();
     let (mut phase, mut new) = round(&mut senders, token, 0, per_round);
@@ -120,20 +126,20 @@ pub(crate) async fn measure(size: Size, report: &mut Report) -> anyhow::Result<(
         }
         let rate = (rounds * per_round) as f64 / began.elapsed().as_secs_f64();
         sleep(Duration::from_secs(3)).await;
-        let [call, old_call, receipt] = probe(addresses[0], token, &landmarks).await?;
+        let [call, old_call, receipt, logs] = probe(addresses[0], token, &landmarks).await?;
         let memory = memory()?;
         let resident = memory.resident >> 20;
         let peak = memory.peak >> 20;
         println!(
             "{sent:>12} {rate:>11.0} {resident:>12} {peak:>5} {call:>9.2} {old_call:>9.2} \
-             {receipt:>8.2}"
+             {receipt:>8.2} {logs:>5.2}"
         );
-        steps.push([resident as f64, call, old_call, receipt]);
+        steps.push([resident as f64, call, old_call, receipt, logs]);
     }
     let (first, last) = steps.first().zip(steps.last()).context("nothing was measured")?;
-    let [memory, calls @ ..] = [0, 1, 2, 3].map(|figure| last[figure] / first[figure]);
+    let [memory, calls @ ..] = [0, 1, 2, 3, 4].map(|figure| last[figure] / first[figure]);
     let conditions = format!("at {sent} transactions, against {}, one run", rounds * per_round);
-    for (metric, growth) in ["call", "old-call", "receipt"].into_iter().zip(calls) {
+    for (metric, growth) in ["call", "old-call", "receipt", "logs"].into_iter().zip(calls) {
         let row = Row::new("evm-growth", "aether", metric, "times", Some(growth));
         report.push_limited(row.under(&conditions), MAX_GROWTH);
     }

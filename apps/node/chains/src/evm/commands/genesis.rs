@@ -9,14 +9,11 @@ use serde_json::json;
 
 use crate::groups::{cli::GroupCallArgs, commands::file::write};
 
-/// The most notes that are printed about a file.
-const MAX_NOTES: usize = 20;
-
 pub(super) fn read(path: &Path) -> anyhow::Result<GenesisFile> {
     let unreadable = || format!("can't read {}", path.display());
     let bytes = fs::read(path).with_context(unreadable)?;
     let file = GenesisFile::parse(&bytes).with_context(unreadable)?;
-    for note in file.notes().take(MAX_NOTES) {
+    for note in file.notes() {
         output::note(&output::sanitize(note));
     }
     output::note(&format!(

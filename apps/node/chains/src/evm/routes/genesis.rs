@@ -11,7 +11,7 @@ use axum::{
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
-use super::{configure, invalid};
+use super::{catch_up, configure, invalid};
 use crate::{
     evm::{
         Api,
@@ -32,8 +32,8 @@ async fn blocking<T: Send + 'static>(
     done.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }
 
-/// Founds a chain from a genesis file of geth or Besu. It gets its block 0 once the validators have
-/// joined, and this node has sent them the accounts.
+/// Founds a chain from a genesis file of geth, Besu or GoQuorum. It gets its first block once the
+/// validators have joined, and this node has sent them the accounts.
 #[utoipa::path(post, path = "/v1/imports/chains", operation_id = "importChain",
     request_body = ChainImport,
     responses(
@@ -94,7 +94,7 @@ pub(super) async fn export(
 ) -> Result<impl IntoResponse, Problem> {
     let rpc = rpc_of(&find(&api.groups, &chain).await?)?;
     if local != Some(true) {
-        with_deadline(deadline_seconds, rpc.chain().group().query(|_, _| ())).await?;
+        with_deadline(deadline_seconds, catch_up(&rpc)).await?;
     }
     let _turn = TURN.lock().await;
     let file = rpc.chain().export().await.map_err(|error| match error {
