@@ -19,7 +19,7 @@ async fn a_chain_takes_from_its_file_what_no_flag_overrides() {
         "alloc": { &address: account },
     });
     // Enough that the import can be watched.
-    for number in 1..=2000 {
+    for number in 1..=10_000 {
         given["alloc"][format!("ff{number:038x}")] = json!({ "balance": number });
     }
     let file = node.home.path().join("genesis.json");
@@ -30,7 +30,7 @@ async fn a_chain_takes_from_its_file_what_no_flag_overrides() {
     assert!(stderr(&done).contains("not kept: config.txnSizeLimit"), "{}", stderr(&done));
     let started = async {
         loop {
-            let is_ready = output(&mut node.aether(&["health"])).status.success();
+            let is_ready = node.client.health().await.unwrap().ok;
             if node.client.chain("shop").await.unwrap().block.is_some() {
                 break;
             }
