@@ -13,7 +13,7 @@ slices=(seeds/mesh kills/load values/json store/histories seeds/crdt web/rolling
 # The checks of rounds, each with an estimate of its minutes on two cores. A name may be a glob.
 # Checks that have never passed run in this order, so it begins with some of every kind.
 rounds=(
-    seeds/new:5 store/histories:3 api/listing:4 mutants/aether-mesh-store:3 compat/mixed:4
+    seeds/new:5 store/histories:3 api/listing:4 mutants/aether-mesh-store:3 compat/{mixed,ledger}:4
     chaos/new:8 sizes/aether-mesh-consensus:5 queue/histories:3 fuzz/decoders:18 upgrade/rolling:5
     kills/load:2 sizes/aether-crdt:6 store/disks:3 spaces/devices:4 mutants/aether-ledger:4
     sizes/aether-mesh:5 chaos/edges:4 evm/blocks:2 store/outage:2 kills/steps:3 chaos/private:4
@@ -180,6 +180,7 @@ part_compat() {
     full first testnet/compat/mixed.sh 7561603
     full 585bb69 testnet/compat/mixed.sh 585bb69
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
+    check ledger AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/ledger.sh
 }
 
 part_api() {

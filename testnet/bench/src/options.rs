@@ -109,7 +109,7 @@ pub enum Name {
     /// acknowledged command is lost, or any is applied twice.
     Kills,
     /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs`, `pipelines`,
-    /// `dashboard`, `distance`, `mesh`, `evm-growth` and `program`.
+    /// `dashboard`, `distance`, `mesh`, `ledger-growth`, `evm-growth` and `program`.
     All,
 }
 
@@ -158,6 +158,7 @@ pub(crate) enum Workload {
     Dashboard,
     Distance,
     Mesh,
+    LedgerGrowth,
     Program,
     CdnHits,
     #[cfg(feature = "evm")]
@@ -177,6 +178,7 @@ impl Workload {
             Self::Mesh => &["mesh"],
             Self::Program => &["program"],
             Self::CdnHits => &["cdn"],
+            Self::LedgerGrowth => &["ledger-growth"],
             #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
             #[cfg(feature = "evm")]
@@ -197,6 +199,7 @@ impl ValueEnum for Workload {
                 Workload::Dashboard,
                 Workload::Distance,
                 Workload::Mesh,
+                Workload::LedgerGrowth,
                 Workload::Program,
                 Workload::CdnHits,
             ];
@@ -230,6 +233,10 @@ impl ValueEnum for Workload {
             Self::CdnHits => Some(
                 PossibleValue::new("cdn-hits")
                     .help("The part of `cdn` that has goals: cache hits of three sizes"),
+            ),
+            Self::LedgerGrowth => Some(
+                PossibleValue::new("ledger-growth")
+                    .help("A start, a request id and a statement at 20,000 and 200,000 payments"),
             ),
             Self::Distance => Some(
                 PossibleValue::new("distance")
@@ -291,7 +298,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     }
     let runtime = match works {
         // Its validator runs in this process, and needs all cores.
-        ["evm-growth"] => Runtime::new()?,
+        ["evm-growth" | "ledger-growth"] => Runtime::new()?,
         _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
     };
     let mut report = Report::default();
@@ -354,6 +361,7 @@ async fn measure(
         ),
         #[cfg(feature = "evm")]
         "evm-growth" => evm::growth::measure(size, report).await?,
+        "ledger-growth" => Box::pin(ledger::growth::measure(size, report)).await?,
         "dashboard" => dashboard::measure(effort, aether, report).await?,
         "mesh" => {
             let sizes = if options.nodes.is_empty() { &mesh::SIZES } else { &options.nodes[..] };

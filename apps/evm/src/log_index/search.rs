@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aether_consensus::ReadRows;
+use aether_consensus::{KeyValues, ReadRows};
 use alloy_rpc_types_eth::Filter;
 
 use super::{lacking, number_in};
@@ -15,42 +15,59 @@ use crate::{
 };
 
 /// The blocks of one address or topic.
-struct Postings {
+struct Postings<'a> {
     prefix: Vec<u8>,
-    /// The block and the row at which the last look ended; `u64::MAX` after the last.
+    /// The block and the value at which the last look ended; `u64::MAX` after the last.
     found: Option<(u64, Vec<u8>)>,
+    /// The rows after that, if the look has opened a range.
+    rest: Option<KeyValues<'a>>,
+}
+
+impl<'a> Postings<'a> {
+    /// Returns the first block from `from` on, or `u64::MAX` if none is before `end`.
+    ///
+    /// Opening a range costs more as the store grows, so that comes last. A rare term goes on in
+    /// its range, and a common one has a row for `from` itself.
+    fn seek(&mut self, rows: &'a dyn ReadRows, from: u64, end: u64) -> u64 {
+        let Self { prefix, found, rest } = self;
+        let next = |rest: &mut KeyValues<'_>| {
+            let row = rest.next();
+            row.map_or((u64::MAX, Vec::new()), |(key, value)| (number_in(&key, prefix), value))
+        };
+        if found.take_if(|(number, _)| *number < from).is_some() {
+            *found = rest.as_mut().map(next).filter(|(number, _)| *number >= from);
+        }
+        let (number, _) = found.get_or_insert_with(|| {
+            *rest = None;
+            let start = rows::numbered(prefix, from);
+            match rows.get(&start) {
+                Some(value) => (from, value),
+                None => next(rest.insert(rows.range(&start..&rows::numbered(prefix, end)))),
+            }
+        });
+        *number
+    }
 }
 
 /// The addresses of a filter, or its topics at one position. A log must have one of them.
-struct Term(Vec<Postings>);
+struct Term<'a>(Vec<Postings<'a>>);
 
-impl Term {
+impl<'a> Term<'a> {
     /// Returns `None` if anything matches.
     fn new(prefixes: impl Iterator<Item = Vec<u8>>) -> Option<Self> {
-        let all: Vec<_> = prefixes.map(|prefix| Postings { prefix, found: None }).collect();
+        let all: Vec<_> =
+            prefixes.map(|prefix| Postings { prefix, found: None, rest: None }).collect();
         (!all.is_empty()).then_some(Self(all))
     }
 
-    /// Returns the first block from `from` on that has this term, or `u64::MAX` if none is before
-    /// `end`.
-    fn seek(&mut self, rows: &dyn ReadRows, from: u64, end: u64) -> u64 {
-        let mut least = u64::MAX;
-        for Postings { prefix, found } in &mut self.0 {
-            found.take_if(|(number, _)| *number < from);
-            let (number, _) = found.get_or_insert_with(|| {
-                let start = rows::numbered(prefix, from);
-                let row = rows.range(&start..&rows::numbered(prefix, end)).next();
-                row.map_or((u64::MAX, Vec::new()), |(key, value)| (number_in(&key, prefix), value))
-            });
-            least = least.min(*number);
-        }
-        least
+    fn seek(&mut self, rows: &'a dyn ReadRows, from: u64, end: u64) -> u64 {
+        self.0.iter_mut().map(|one| one.seek(rows, from, end)).min().unwrap_or(u64::MAX)
     }
 
     /// Returns the rows of transactions that have a later topic, in the block that `seek` found.
     fn holders(&self, block: u64) -> BTreeSet<usize> {
         let mut all = BTreeSet::new();
-        for Postings { prefix, found } in &self.0 {
+        for Postings { prefix, found, .. } in &self.0 {
             if let Some((_, value)) = found.as_ref().filter(|(number, _)| *number == block) {
                 all.extend(rows::decode::<Vec<usize>>(prefix, value));
             }
@@ -65,9 +82,9 @@ pub(crate) struct Search<'a> {
     /// The block after the last that is wanted.
     end: u64,
     /// The terms that are indexed in every block.
-    basic: Vec<Term>,
+    basic: Vec<Term<'a>>,
     /// The later topics, and the blocks that lack their index.
-    later: Vec<Term>,
+    later: Vec<Term<'a>>,
     lacking: Blocks,
 }
 

@@ -6,7 +6,7 @@ pub mod releases;
 
 use std::{fs, io, path::Path};
 
-use aether_node_chains::groups::marks::{self, NEW_RULES, RECOVERED};
+use aether_node_chains::groups::marks::{self, NEW_RULES, NEWER_RULES, RECOVERED};
 use aether_node_frame::{
     settings::Sources,
     terminal::{Common, Output, output},
@@ -78,6 +78,8 @@ fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
             "was recovered, and that release can't continue it",
         ),
         (release.has_new_rules, NEW_RULES, "has newer rules than that release"),
+        // No earlier release has these. For the oldest, the line above has named the group.
+        (!release.has_new_rules, NEWER_RULES, "has newer rules than that release"),
     ] {
         if !is_known {
             let groups = marks::list(data, mark)

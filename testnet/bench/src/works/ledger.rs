@@ -13,6 +13,7 @@
 //!   open loop). Latency is from a payment's scheduled time to finality on the submitting
 //!   validator.
 
+pub(crate) mod growth;
 pub mod trial;
 
 use std::time::Duration;

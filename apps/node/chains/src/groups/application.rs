@@ -16,6 +16,8 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use super::Recoverable;
 
+use super::marks::Needs;
+
 /// A state machine that a group can run.
 pub trait Application: Send + Sync {
     /// Returns the kind under which this application's groups appear in status reports.
@@ -72,8 +74,8 @@ pub trait Member: Any + Send + Sync {
     /// Returns the state of the validator election in `epoch`, which is the current epoch.
     fn election(&self, epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>>;
 
-    /// Whether the group has [new rules](super::marks::NEW_RULES), if this member can tell.
-    fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>>;
+    /// Returns the oldest release that has the group's rules, if this member can tell.
+    fn needs(&self) -> BoxFuture<'_, Option<Needs>>;
 
     /// Whether the group runs, but still waits for its initial state.
     fn is_importing(&self) -> bool {
@@ -109,8 +111,8 @@ pub(crate) trait ElectiveMember: Any + Send + Sync {
         false
     }
 
-    /// Answers [`Member::has_new_rules`].
-    fn are_rules_new(&self) -> Option<bool> {
+    /// Answers [`Member::needs`].
+    fn rules_need(&self) -> Option<Needs> {
         None
     }
 }
@@ -156,8 +158,8 @@ impl<M: ElectiveMember> Member for M {
         self.group().election().boxed()
     }
 
-    fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>> {
-        std::future::ready(self.are_rules_new()).boxed()
+    fn needs(&self) -> BoxFuture<'_, Option<Needs>> {
+        std::future::ready(self.rules_need()).boxed()
     }
 
     fn is_importing(&self) -> bool {

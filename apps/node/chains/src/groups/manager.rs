@@ -26,7 +26,7 @@ use super::{
     Application, GROUP,
     entry::{GroupEntry, State},
     error::GroupsError,
-    marks::{self, NEW_RULES, RECOVERED},
+    marks::{self, NEW_RULES, NEWER_RULES, Needs, RECOVERED},
 };
 
 /// The interval between rounds of background work.
@@ -199,7 +199,7 @@ impl Groups {
         if let Ok(member) = entry.member() {
             member.shutdown().await;
         }
-        for mark in [RECOVERED, NEW_RULES] {
+        for mark in [RECOVERED, NEW_RULES, NEWER_RULES] {
             marks::set(&self.0.data, mark, entry.id(), None).await;
         }
         self.unpin_unused().await;
@@ -276,12 +276,16 @@ impl Groups {
     async fn mark_rules(&self) {
         for entry in self.list().await {
             let Ok(member) = entry.member() else { continue };
-            let Some(is_new) = member.has_new_rules().await else { continue };
-            let title = is_new.then(|| format!("{} {}", entry.kind().id.as_str(), entry.name()));
+            let Some(needs) = member.needs().await else { continue };
+            let title = format!("{} {}", entry.kind().id.as_str(), entry.name());
             // Under the lock, so that a group which is being left isn't marked again.
             let states = self.states().await;
             if states.contains_key(&entry.record.key()) {
-                marks::set(&self.0.data, NEW_RULES, entry.id(), title).await;
+                for (mark, from) in [(NEW_RULES, Needs::NewRules), (NEWER_RULES, Needs::NewerRules)]
+                {
+                    let title = (needs >= from).then(|| title.clone());
+                    marks::set(&self.0.data, mark, entry.id(), title).await;
+                }
             }
         }
     }

@@ -14,6 +14,28 @@ pub struct Mark(&'static str);
 pub const RECOVERED: Mark = Mark("recovered");
 /// The group is a strict ledger, or a chain of rules version 2.
 pub const NEW_RULES: Mark = Mark("new-rules");
+/// The group is a ledger of the second edition, or a chain that begins at a height.
+pub const NEWER_RULES: Mark = Mark("newer-rules");
+
+/// The oldest release that has a group's rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Needs {
+    Any,
+    /// Release 0.1.1.
+    NewRules,
+    /// Release 0.1.2.
+    NewerRules,
+}
+
+impl Needs {
+    pub(crate) const fn of(has_new_rules: bool, has_newer_rules: bool) -> Self {
+        match (has_new_rules, has_newer_rules) {
+            (_, true) => Self::NewerRules,
+            (true, false) => Self::NewRules,
+            (false, false) => Self::Any,
+        }
+    }
+}
 
 /// Returns the kind and name of each marked group, such as `ledger coins`.
 pub fn list(data: &Path, Mark(folder): Mark) -> io::Result<Vec<String>> {

@@ -23,7 +23,7 @@ use aether_node_api::{
 };
 use futures::future::{BoxFuture, FutureExt as _};
 
-use crate::groups::{Application, BallotResult, GROUP, Member, Recoverable};
+use crate::groups::{Application, BallotResult, GROUP, Member, Recoverable, marks::Needs};
 
 pub(super) const LEDGER: Kind =
     Kind { id: ReplicationKind::Ledger, command: "aether ledger", path: "ledgers", ..GROUP };
@@ -127,8 +127,11 @@ impl Member for LedgerMember {
         self.group().query_local(move |ledger, view| ledger.election(view, epoch)).boxed()
     }
 
-    fn has_new_rules(&self) -> BoxFuture<'_, Option<bool>> {
-        self.group().query_local(|ledger, view| ledger.is_strict(view)).map(Result::ok).boxed()
+    fn needs(&self) -> BoxFuture<'_, Option<Needs>> {
+        let needs = self.group().query_local(|ledger, view| {
+            Needs::of(ledger.is_strict(view), ledger.is_second_edition(view))
+        });
+        needs.map(Result::ok).boxed()
     }
 
     fn recovery(&self) -> &dyn Recoverable {

@@ -1,0 +1,184 @@
+//! Whether a ledger's costs grow with its age. Each payment has a fee and a request id.
+//!
+//! After each stage, the only validator and a follower that has just joined from a snapshot are
+//! measured: a start up to the first answer, a payment with a new id, and the page of an account's
+//! statement that ends in the middle of the chain.
+
+use std::{
+    collections::VecDeque,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use aether_consensus::{Genesis, Options, Validator, Validators};
+use aether_core::SecretKey;
+use aether_ledger::{
+    Address, Bounds, Ledger, Mempool, Prices, RequestId, Setup, Signers, Transaction, Wallet,
+    tokens::{self, Call, Tokens},
+};
+use aether_mesh::{Node, Preset};
+use anyhow::{Context as _, ensure};
+use tokio::time::sleep;
+
+use crate::{
+    process::memory,
+    report::{Report, Row, median},
+    works::Size,
+};
+
+const MAX_GROWTH: f64 = 1.5;
+const PAYERS: u8 = 16;
+/// The most payments that wait at once, so that there are many blocks.
+const IN_FLIGHT: usize = 64;
+const METRICS: [&str; 3] = ["start", "request", "statement"];
+
+fn key(payer: u8) -> SecretKey {
+    SecretKey::from_bytes([payer + 1; 32])
+}
+
+fn address(payer: u8) -> Address {
+    Signers::one(key(payer).public()).address()
+}
+
+fn pay(payee: u8) -> Call {
+    Call::Pay { token: None, to: vec![(address(payee), 1)] }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a bench measures time")]
+async fn millis<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<(f64, T)> {
+    let started = Instant::now();
+    let result = work.await?;
+    Ok((started.elapsed().as_secs_f64() * 1e3, result))
+}
+
+struct Member {
+    node: Node,
+    mempool: Mempool<Tokens>,
+}
+
+impl Member {
+    async fn start(data: &Path, founder: Option<&Self>) -> anyhow::Result<Self> {
+        let mut builder = Node::builder(Preset::Local).mesh("ledger-growth").data(data);
+        if let Some(founder) = founder {
+            builder = builder.seeds(founder.node.addresses().await?);
+        }
+        let node = builder.spawn().await?;
+        let validator = founder.map_or(&node, |founder| &founder.node).secret_key().public();
+        let setup = Setup::new().edition(2).prices(Prices { base: 1, ..Prices::default() });
+        let genesis = Genesis {
+            mesh: node.mesh(),
+            name: "growth".to_owned(),
+            time: 0,
+            validators: Validators::new([Validator { key: validator, stake: 1 }])?,
+            application: (0..PAYERS)
+                .fold(setup, |all, one| all.fund(address(one), 1 << 40))
+                .encode(),
+        };
+        // An archive would fetch the old blocks while it is measured.
+        let options = Options { archives: founder.is_none(), ..Options::default() };
+        let mempool = tokens::open(&node, &genesis, options, Bounds::default()).await?;
+        // A follower's first answer would wait for a link, which has nothing to do with age.
+        mempool.group().query_local(|ledger, view| ledger.account(view, &address(0))).await?;
+        Ok(Self { node, mempool })
+    }
+
+    async fn stop(self) {
+        self.mempool.group().clone().shutdown().await;
+        self.node.shutdown().await;
+    }
+
+    async fn fill(&self, count: u64) -> anyhow::Result<()> {
+        let group = self.mempool.group();
+        let nonces = Ledger::query(group, |ledger, view| {
+            (0..PAYERS).map(|payer| ledger.account(view, &address(payer)).nonce).collect::<Vec<_>>()
+        });
+        let mut nonces = nonces.await?;
+        let mut waiting = VecDeque::new();
+        for (_, payer) in (0..count).zip((0..PAYERS).cycle()) {
+            let nonce = &mut nonces[usize::from(payer)];
+            let signers = Signers::one(key(payer).public());
+            let mut payment =
+                Transaction::new(&group.id(), signers, *nonce, &pay((payer + 1) % PAYERS))?;
+            *nonce += 1;
+            payment.fee = 1;
+            payment.request(&RequestId::random());
+            payment.sign(&group.id(), &key(payer))?;
+            waiting.push_back(self.mempool.submit(payment).await?);
+            if waiting.len() > IN_FLIGHT {
+                waiting.pop_front().context("no payment waits")?.wait().await?;
+            }
+        }
+        for pending in waiting {
+            pending.wait().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the member after some restarts, and the median milliseconds of each metric.
+    async fn probe(
+        mut self,
+        data: &Path,
+        founder: Option<&Self>,
+    ) -> anyhow::Result<(Self, [f64; 3])> {
+        let mut times: [Vec<f64>; 3] = Default::default();
+        for _ in 0..5 {
+            self.stop().await;
+            // The data folder is free once the last task has ended.
+            sleep(Duration::from_millis(500)).await;
+            let (time, member) = millis(Box::pin(Self::start(data, founder))).await?;
+            times[0].push(time);
+            self = member;
+        }
+        let group = self.mempool.group();
+        let middle = Ledger::query(group, |_, view| view.height() / 2).await?;
+        for (round, payer) in (0..64).zip((0..PAYERS).cycle()) {
+            let mut wallet = Wallet::new(group.clone(), key(payer));
+            let paying = async { Ok(wallet.call_once(&RequestId::random(), &pay(0)).await?) };
+            times[1].push(millis(paying).await?.0);
+            let before = Some(middle + round);
+            let reading = async { Ok(tokens::statement(group, address(payer), before, 50).await?) };
+            let (time, page) = millis(reading).await?;
+            ensure!(page.changes.len() >= 50, "a page has only {} changes", page.changes.len());
+            times[2].push(time);
+        }
+        Ok((self, times.map(|times| median(times).unwrap_or_default())))
+    }
+}
+
+pub(crate) async fn measure(size: Size, report: &mut Report) -> anyhow::Result<()> {
+    let first = if size == Size::Smoke { 1_000 } else { 20_000 };
+    let last = if size == Size::Full { 10 * first } else { 2 * first };
+    let folder = tempfile::tempdir_in(".")?;
+    let data = folder.path().join("founder");
+    let mut founder = Member::start(&data, None).await?;
+    let mut stages = Vec::new();
+    println!("payments  node     start, ms  request  statement  memory of both, MiB");
+    for (sent, total) in [(0, first), (first, last)] {
+        founder.fill(total - sent).await?;
+        let (restarted, at_founder) = founder.probe(&data, None).await?;
+        founder = restarted;
+        let late_data = folder.path().join(format!("late-{total}"));
+        let late = Member::start(&late_data, Some(&founder)).await?;
+        late.mempool.group().reader_from(founder.mempool.group().status().await?.height).await?;
+        let (late, at_late) = late.probe(&late_data, Some(&founder)).await?;
+        let resident = memory()?.resident >> 20;
+        late.stop().await;
+        for (node, [start, request, page]) in [("founder", at_founder), ("late", at_late)] {
+            println!(
+                "{total:>8}  {node:<7} {start:>10.1} {request:>8.2} {page:>10.2} {resident:>20}"
+            );
+        }
+        stages.push([at_founder, at_late]);
+    }
+    founder.stop().await;
+    let conditions = format!("at {last} payments, against {first}, one run");
+    for (node, name) in ["founder", "late"].into_iter().enumerate() {
+        for (figure, metric) in METRICS.into_iter().enumerate() {
+            let growth = stages[1][node][figure] / stages[0][node][figure];
+            let metric = format!("{metric}/{name}");
+            let row = Row::new("ledger-growth", "aether", &metric, "times", Some(growth));
+            report.push_limited(row.under(&conditions), MAX_GROWTH);
+        }
+    }
+    Ok(())
+}
