@@ -88,8 +88,9 @@ pub trait Application: Send + 'static {
     /// Returns the version of the rules that introduced a call. Until then it is
     /// [unknown](crate::Refused::Unknown), as it is to earlier programs.
     ///
-    /// Name every new call here, and every call that uses a new field. Refusing it in [`execute`](Self::execute) is not the same: its
-    /// work would count, so that programs could disagree on whether a block is full.
+    /// Name every new call here, and every call that uses a new field. Refusing it in
+    /// [`execute`](Self::execute) is not the same: its work would count, so that programs could
+    /// disagree on whether a block is full.
     fn introduced_in(&self, call: &Self::Call) -> u32 {
         let _ = call;
         1
@@ -110,8 +111,8 @@ pub trait Application: Send + 'static {
 
     /// Reconstructs a call from the events that its transaction [emitted](Host::emit), or returns
     /// `None` if that is impossible. `emitted` holds the events tagged with the sender's address,
-    /// newest first. It is used only to [notice a reused request id](crate::Mempool::submit_once) in
-    /// blocks of the first edition that no member has any more.
+    /// newest first. It is used only to [notice a reused request id](crate::Mempool::submit_once)
+    /// in blocks of the first edition that no member has any more.
     fn recall(sender: &Address, emitted: &[Event]) -> Option<Self::Call> {
         let _ = (sender, emitted);
         None

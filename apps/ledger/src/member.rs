@@ -181,7 +181,8 @@ impl<A: Application> Member<A> {
     /// replaces an older one, only when it is complete and synced.
     ///
     /// # Errors
-    /// The node has no data folder with its key, its data can't be read, or the file can't be written.
+    /// The node has no data folder with its key, its data can't be read, or the file can't be
+    /// written.
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), MemberError> {
         backup::create(self.node().clone(), file.as_ref()).await
     }

@@ -139,8 +139,8 @@ impl Application for Tokens {
     type Error = Refusal;
 
     /// Version 2 refuses payments to unspendable addresses, and escrows whose deadline has passed
-    /// or is more than 100 years away. Version 3 makes a lenient ledger strict. Version 4 begins the
-    /// [second edition](crate::Ledger::is_second_edition).
+    /// or is more than 100 years away. Version 3 makes a lenient ledger strict. Version 4 begins
+    /// the [second edition](crate::Ledger::is_second_edition).
     const RULES: u32 = 4;
 
     const SECOND_EDITION_FROM: Option<u32> = Some(4);

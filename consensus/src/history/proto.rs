@@ -1,5 +1,5 @@
-//! Old blocks travel newest first. A member knows the hash of the last block that it lacks, and each
-//! header has the hash of its parent, so no [`Page`] needs its sender to be trusted.
+//! Old blocks travel newest first. A member knows the hash of the last block that it lacks, and
+//! each header has the hash of its parent, so no [`Page`] needs its sender to be trusted.
 //!
 //! A sender can leave out certificates, since a block may be final through a descendant. The
 //! receiver then has the blocks, but can't prove their items.

@@ -2,8 +2,8 @@
 //!
 //! Only members know which validators run, so a member checks a change just before it submits it.
 //! Two changes could each pass that check against the same validators. So in the second edition, a
-//! block [refuses](crate::Refused::Changing) a change that comes soon after another, free of charge,
-//! and its member checks it again.
+//! block [refuses](crate::Refused::Changing) a change that comes soon after another, free of
+//! charge, and its member checks it again.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! What a seed draws: a setting, and the steps that follow the founding.
 //!
 //! Each seed turns on only some kinds of fault, so that rare combinations of those come up often.
-//! No plan destroys every copy of the data. Half of the plans begin with old data, and some of those
-//! replace every machine first.
+//! No plan destroys every copy of the data. Half of the plans begin with old data, and some of
+//! those replace every machine first.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -517,9 +517,10 @@ mod tests {
     fn each_workload_is_aged_and_then_loses_every_first_disk() {
         let renews = |plan: &Plan, node: usize| {
             let mut opening = plan.steps.iter().take(plan.setting.nodes);
-            opening.any(
-                |step| matches!(step, Step::NewDisk(old) | Step::Replace { old, .. } if *old == node),
-            )
+            opening.any(|step| match step {
+                Step::NewDisk(old) | Step::Replace { old, .. } => *old == node,
+                _ => false,
+            })
         };
         for (workload, _) in WORKLOADS {
             let aged = plans().filter(|plan| plan.setting.is_aged);

@@ -36,9 +36,9 @@ pub enum GroupsError {
     )]
     Needed { name: String, kind: &'static Kind, removal_commands: &'static str },
     #[error(
-        "this node has old blocks of {kind} {name:?} that no linked member has: wait until a member \
-         with `groups.archive = true` has fetched them (see `aether doctor` there), or leave with \
-         --force"
+        "this node has old blocks of {kind} {name:?} that no linked member has: wait until a \
+         member with `groups.archive = true` has fetched them (see `aether doctor` there), or \
+         leave with --force"
     )]
     LastCopy { name: String, kind: &'static Kind },
     #[error(

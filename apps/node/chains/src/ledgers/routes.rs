@@ -320,7 +320,7 @@ async fn submit(
     responses(
         (status = 200, body = LedgerTransaction),
         (status = 404, description = "No such ledger, or unknown transaction.", body = Problem),
-        (status = 503, description = "This node can't tell, since it may be behind.", body = Problem),
+        (status = 503, description = "This node may be behind, and can't tell.", body = Problem),
     ))]
 async fn transaction(
     State(api): State<Api>,

@@ -1,4 +1,5 @@
-//! A node that joins a ledger from a snapshot, and so lacks its first blocks for a while, or for good.
+//! A node that joins a ledger from a snapshot, and so lacks its first blocks for a while, or for
+//! good.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! How routes read a ledger. Each passes the barrier, and none makes a block. If the node reaches no
-//! quorum, a balance or a name waits for one, and any other answer says that it may be old.
+//! How routes read a ledger. Each passes the barrier, and none makes a block. If the node reaches
+//! no quorum, a balance or a name waits for one, and any other answer says that it may be old.
 
 use std::cell::Cell;
 
