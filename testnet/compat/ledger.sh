@@ -31,7 +31,7 @@ start() {
     eventually on "$1" health --live
 }
 
-has_snapshot() { on 1 group status coins -o json | jq -e '.agreed.checkpoint > 0'; }
+has_snapshot() { on 1 group status coins -o json | jq -e '.agreed.snapshot > 0'; }
 
 statements() {
     local account
@@ -75,6 +75,7 @@ for number in "${!calls[@]}"; do ids+=("$(call 1 "$number")"); done
 large=$(jq -cn --arg to "$crowd" '{pay: {to: [range(256) | [$to, 1]]}}')
 until has_snapshot >/dev/null; do
     for _ in {1..10}; do must 1 ledger call coins --from crowd "$large"; done
+    ((SECONDS < 1800)) || fail "the ledger has made no snapshot"
 done
 for node in 3 4; do must "$node" ledger join "$ticket" && eventually on "$node" ledger balance coins; done
 on 3 group status coins -o json | jq -e '.agreed.begins_after > 0' >/dev/null || fail "node 3 has all blocks"

@@ -8,6 +8,7 @@ mod bugs;
 mod callbacks;
 mod chain;
 mod cluster;
+mod editions;
 mod escrow;
 mod founding;
 mod gateway;

@@ -121,7 +121,7 @@ pub struct Init {
     pub(super) lenient: bool,
     /// 1 lets nodes of release 0.1.1 join; the ledger then reaches 2 with version 4 of the rules
     /// [default: 2, or 1 if the mesh has such a node]
-    #[arg(long, value_name = "NUMBER", value_parser = typed::number::<u8>)]
+    #[arg(long, value_name = "NUMBER", value_parser = typed::count::<u8>)]
     #[arg(conflicts_with = "lenient")]
     pub(super) edition: Option<u8>,
     /// Account that receives all fees: an address or key name [default: each block's validator,

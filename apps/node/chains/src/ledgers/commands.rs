@@ -221,6 +221,7 @@ async fn collect(common: &Common, target: &GroupArgs, to: &str) -> anyhow::Resul
     let node = Connected::new(common, &target.remote)?;
     let to = lists::resolve(common, target, to, GroupCall::default()).await?;
     let fees = node.explain(node.client.collect_ledger_fees(&target.group, &to).await)?;
+    unchanged::note_if(fees.id.is_none(), "this node has earned no more than a payment costs");
     if common.output == Output::Json {
         return Ok(output::json(&fees)?);
     }

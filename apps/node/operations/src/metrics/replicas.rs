@@ -39,7 +39,7 @@ const STATES: [ReplicationState; 5] = [
     ReplicationState::Stopped,
 ];
 
-const CONCERNS: [ConcernKind; 13] = [
+const CONCERNS: [ConcernKind; 14] = [
     ConcernKind::Halted,
     ConcernKind::Differs,
     ConcernKind::Behind,
@@ -53,6 +53,7 @@ const CONCERNS: [ConcernKind; 13] = [
     ConcernKind::BlockTime,
     ConcernKind::Recovered,
     ConcernKind::Cut,
+    ConcernKind::LastCopy,
 ];
 
 /// Reads the open spaces, and returns whether all of them answered.

@@ -15,6 +15,7 @@ use axum::{
 };
 use serde::Deserialize;
 
+use super::parse_address;
 use crate::{
     groups::{found, outdated_nodes, previous_nodes},
     ledgers::Api,
@@ -32,8 +33,7 @@ pub(super) struct CreateQuery {
     /// 2, or 1 to let nodes of release 0.1.1 join. By default it is 1 if the mesh has such a node.
     edition: Option<u8>,
     /// The account that receives all fees. By default, each block's proposer receives its fees.
-    #[param(value_type = Option<String>)]
-    fees_to: Option<Address>,
+    fees_to: Option<String>,
 }
 
 /// Founds a ledger with this node as a validator. Other nodes join with the group's ticket.
@@ -51,7 +51,8 @@ pub(super) async fn create(
     let wrong =
         |error: &dyn ToString| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string());
     let staker = staking.as_ref().map(|staking| staking.founder);
-    let named = [governor, staker, query.fees_to].into_iter().flatten();
+    let fees_to = query.fees_to.as_deref().map(parse_address).transpose()?;
+    let named = [governor, staker, fees_to].into_iter().flatten();
     let lost = accounts.keys().copied().chain(named).find(Address::is_lost);
     if let Some(account) = lost {
         return Err(wrong(&Refusal::Lost { account }));
@@ -70,7 +71,8 @@ pub(super) async fn create(
         config.staking = Some(Staking { least, term, lost });
         config.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
     }
-    let encoded = encode(api.node(), &config, query).await.map_err(|error| wrong(&error))?;
+    let encoded =
+        encode(api.node(), &config, &query, fees_to).await.map_err(|error| wrong(&error))?;
     if encoded.len() > Genesis::MAX_APPLICATION {
         let count = config.accounts.len();
         let most = count * Genesis::MAX_APPLICATION / encoded.len();
@@ -89,9 +91,10 @@ pub(super) async fn create(
 async fn encode(
     node: &Node,
     config: &GenesisConfig,
-    query: CreateQuery,
+    query: &CreateQuery,
+    fees_to: Option<Address>,
 ) -> Result<Vec<u8>, String> {
-    let CreateQuery { lenient, edition, fees_to } = query;
+    let CreateQuery { lenient, edition, .. } = *query;
     let edition = match (edition, fees_to) {
         (Some(edition @ (0 | 3..)), _) => {
             return Err(format!("invalid edition {edition}: use 1 or 2"));
