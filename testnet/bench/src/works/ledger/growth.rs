@@ -5,7 +5,6 @@
 //! statement that ends in the middle of the chain.
 
 use std::{
-    collections::VecDeque,
     path::Path,
     time::{Duration, Instant},
 };
@@ -17,7 +16,8 @@ use aether_ledger::{
     tokens::{self, Call, Tokens},
 };
 use aether_mesh::{Node, Preset};
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
+use futures::future::try_join_all;
 use tokio::time::sleep;
 
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
 
 const MAX_GROWTH: f64 = 1.5;
 const PAYERS: u8 = 16;
-/// The most payments that wait at once, so that there are many blocks.
+/// The payments that are submitted at once. They are few, so that there are many blocks.
 const IN_FLIGHT: usize = 64;
 const METRICS: [&str; 3] = ["start", "request", "statement"];
 
@@ -93,7 +93,7 @@ impl Member {
             (0..PAYERS).map(|payer| ledger.account(view, &address(payer)).nonce).collect::<Vec<_>>()
         });
         let mut nonces = nonces.await?;
-        let mut waiting = VecDeque::new();
+        let mut payments = Vec::new();
         for (_, payer) in (0..count).zip((0..PAYERS).cycle()) {
             let nonce = &mut nonces[usize::from(payer)];
             let signers = Signers::one(key(payer).public());
@@ -103,12 +103,17 @@ impl Member {
             payment.fee = 1;
             payment.request(&RequestId::random());
             payment.sign(&group.id(), &key(payer))?;
-            waiting.push_back(self.mempool.submit(payment).await?);
-            if waiting.len() > IN_FLIGHT {
-                waiting.pop_front().context("no payment waits")?.wait().await?;
+            payments.push(payment);
+            if payments.len() == IN_FLIGHT {
+                self.pay_all(std::mem::take(&mut payments)).await?;
             }
         }
-        for pending in waiting {
+        self.pay_all(payments).await
+    }
+
+    async fn pay_all(&self, payments: Vec<Transaction>) -> anyhow::Result<()> {
+        let submitting = payments.into_iter().map(|payment| self.mempool.submit(payment));
+        for pending in try_join_all(submitting).await? {
             pending.wait().await?;
         }
         Ok(())
