@@ -227,6 +227,11 @@ impl Execution {
         self.last_nonempty
     }
 
+    /// Whether the block at a height is applied, but no final block commits to its effects yet.
+    pub(crate) const fn is_unagreed(&self, height: u64) -> bool {
+        self.agreed < height && height <= self.last_nonempty
+    }
+
     /// Whether a row can be proved.
     pub(crate) fn is_proved(&self, key: &[u8]) -> bool {
         self.machine.is_proved(key)

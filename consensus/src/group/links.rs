@@ -76,6 +76,8 @@ pub(super) const REFUSAL: u8 = 6;
 pub(super) const BARRIER: u8 = 7;
 /// The first byte of a frame with a message about old blocks.
 pub(super) const HISTORY: u8 = 8;
+/// The first byte of a frame with the height of a state that a proof waits for.
+pub(super) const PROVING: u8 = 9;
 /// The first frame on a link. To release 0.1.0 it is an empty list of commands.
 pub(super) const GREETING: &[u8] = &[COMMANDS];
 

@@ -153,6 +153,8 @@ struct Driver {
     backfill: Backfill,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
+    /// The greatest height of a state that some member has wanted to prove.
+    proving: u64,
     member: Member,
     /// The first write that failed, which is the error of all later requests.
     disk_error: Option<CommitError>,

@@ -84,6 +84,10 @@ impl Driver {
             },
             Some((&links::FINALITY, bytes)) => self.on_finality(from, bytes),
             Some((&links::HISTORY, bytes)) => self.on_history_frame(from, bytes),
+            Some((&links::PROVING, bytes)) => match bytes.try_into() {
+                Ok(height) => self.on_proving(u64::from_be_bytes(height)),
+                Err(_) => self.penalize(from, "malformed height of a proof"),
+            },
             Some((&links::REFUSAL, bytes)) => match Refusal::decode(bytes) {
                 Ok(refusal) => self.on_refusal(from, refusal),
                 Err(error) => self.penalize(from, &error.to_string()),
@@ -91,6 +95,24 @@ impl Driver {
             // The frame may be from a later release.
             Some(_) => {}
             None => self.penalize(from, "empty frame"),
+        }
+    }
+
+    /// Asks for the block that a proof needs now. Otherwise the leader waits for its next tick, in
+    /// the hope of more commands.
+    pub(super) fn hasten_proof(&mut self) {
+        let height = self.execution.last_nonempty();
+        if self.execution.is_unagreed(height) {
+            self.send(To::Validators, links::frame(links::PROVING, &height.to_be_bytes()));
+            self.on_proving(height);
+        }
+    }
+
+    fn on_proving(&mut self, height: u64) {
+        // The sender may be a block ahead. A false height must not hide the true ones that follow.
+        if height <= self.simplex.tip().height + 1 {
+            self.proving = self.proving.max(height);
+            self.update_work();
         }
     }
 

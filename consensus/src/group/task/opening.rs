@@ -219,6 +219,7 @@ impl Driver {
             stalled_until: None,
             lag: Lag::default(),
             wants_block: false,
+            proving: 0,
             member,
             disk_error: None,
             reporting: Reporting::new(),

@@ -149,7 +149,7 @@ impl Driver {
         // times out waiting for it. An epoch's last block is urgent, since the leader may be the
         // validator that is being replaced.
         let leads = self.config.me == Some(self.simplex.leader(self.simplex.view()));
-        let can_wait = self.wants_block && leads;
+        let can_wait = leads && (self.wants_block || self.execution.is_unagreed(self.proving));
         let has_work = !self.pool.is_empty() || self.execution.is_epoch_ending() || can_wait;
         self.step(Input::Work(has_work));
     }

@@ -151,6 +151,7 @@ impl Driver {
                     let _ = reply.send(Err(error));
                 } else if self.execution.is_proved(&key) {
                     self.readers.want_proof(key, reply, &self.chain, &self.execution);
+                    self.hasten_proof();
                 } else {
                     let _ = reply.send(Err(SubmitError::Unproved));
                 }
