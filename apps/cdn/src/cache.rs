@@ -3,9 +3,11 @@
 mod admission;
 #[cfg(feature = "compression")]
 mod compression;
+mod conditions;
 mod derived;
 mod explain;
 mod fetching;
+mod filling;
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
 pub(crate) mod fuzz;
 mod handover;
@@ -18,6 +20,8 @@ mod response;
 #[cfg(feature = "mesh")]
 mod sharing;
 mod slices;
+#[cfg(all(test, feature = "mesh"))]
+mod tests;
 
 use std::{
     fmt,
@@ -38,27 +42,32 @@ pub use self::{
     layer::{CacheLayer, Cached},
 };
 #[cfg(feature = "mesh")]
-pub(crate) use self::{request::Lookup, sharing::Offer};
+pub(crate) use self::{request::Lookup, response::has_failed, sharing::Offer};
+#[cfg(feature = "mesh")]
+use crate::disk::{Disk, DiskError, Opening};
 use crate::{
     body::Body,
     clock::{clock, generation},
+    embedding::Embedded,
+    forwarding::Forwarding,
     loops::{self, LoopGuard},
     origin::{CacheKey, Fallback, Origin},
     purge::Purge,
     rules::{freshness::Defaults, status::CacheStatus},
-    store::{DiskTier, ResponseStore, rows},
+    store::ResponseStore,
 };
 
 /// Size limits and default lifetimes of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Memory budget for responses, in bytes.
+    /// The memory for responses, in bytes: those that are stored, and those that clients are still
+    /// reading.
     pub memory: u64,
     /// Maximum size of a response that is stored whole, in bytes, capped at an eighth of `memory`.
     /// A larger response is stored in slices if the origin supports range requests, and is
-    /// otherwise passed through uncached.
+    /// otherwise passed through uncached. What can be sliced and isn't text is from 1 MiB on.
     pub largest: u64,
-    /// Maximum responses per URL, for requests that differ in the headers named by `Vary`.
+    /// Maximum responses per URL and host, for requests that differ in the headers named by `Vary`.
     pub variants: usize,
     /// Disk budget in bytes, if the cache has a disk.
     pub disk: u64,
@@ -84,6 +93,12 @@ impl Default for Options {
                 errors: Duration::from_secs(10),
             },
         }
+    }
+}
+
+impl Options {
+    fn store(&self) -> ResponseStore {
+        ResponseStore::new(self.eviction, self.memory, self.variants)
     }
 }
 
@@ -120,8 +135,9 @@ impl Stats {
 /// marked as [shareable][audience], and are collapsed only for URLs that have returned such a
 /// response. A response that sets a cookie isn't stored.
 ///
-/// **Bounds.** [`Options`] sets the capacity and [`Eviction`] the eviction policy. A response that
-/// isn't stored buffers at most 1 MiB in transit.
+/// **Bounds.** [`Options`] sets the capacity and [`Eviction`] the eviction policy. Slow clients don't
+/// keep evicted responses in memory if those are on disk. What they do keep counts against the
+/// memory.
 ///
 /// Cloning is cheap, and clones share the same cache.
 ///
@@ -159,7 +175,7 @@ impl Default for EdgeCache {
 impl EdgeCache {
     /// Creates an empty cache.
     pub fn new(options: Options) -> Self {
-        Self::with_disk(options, None)
+        Self::of(options, options.store())
     }
 
     /// Opens a cache that survives restarts and crashes, in a node's data folder. Unreadable
@@ -168,9 +184,8 @@ impl EdgeCache {
     /// # Errors
     /// Fails if the store can't be read.
     #[cfg(feature = "mesh")]
-    pub fn on(node: &aether_mesh::Node, options: Options) -> Result<Self, crate::disk::DiskError> {
-        let disk = crate::disk::Disk::on(node, options.disk)?;
-        let cache = Self::with_disk(options, Some(Box::new(disk)));
+    pub fn on(node: &aether_mesh::Node, options: Options) -> Result<Self, DiskError> {
+        let cache = Self::with_disk(options, |opening| Disk::on(node, opening))?;
         node.metrics().lock().register_collector(Box::new(metrics::CacheCollector {
             store: Arc::downgrade(&cache.store),
             counts: cache.counts.clone(),
@@ -188,20 +203,25 @@ impl EdgeCache {
     pub fn in_folder(
         folder: impl AsRef<std::path::Path>,
         options: Options,
-    ) -> Result<Self, crate::disk::DiskError> {
-        let disk = crate::disk::Disk::in_folder(folder.as_ref(), options.disk)?;
-        Ok(Self::with_disk(options, Some(Box::new(disk))))
+    ) -> Result<Self, DiskError> {
+        Self::with_disk(options, |opening| Disk::in_folder(folder.as_ref(), opening))
     }
 
-    fn with_disk(mut options: Options, disk: Option<Box<dyn DiskTier>>) -> Self {
+    #[cfg(feature = "mesh")]
+    fn with_disk(
+        options: Options,
+        open: impl FnOnce(Opening<'_>) -> Result<Disk, DiskError>,
+    ) -> Result<Self, DiskError> {
+        let store = options.store().with_disk(|buffers, index| {
+            open(Opening { limit: options.disk, backlog: options.memory / 8, buffers, index })
+        })?;
+        Ok(Self::of(options, store))
+    }
+
+    fn of(mut options: Options, store: ResponseStore) -> Self {
         options.largest = options.largest.min(options.memory / 8);
-        let store = Arc::new(ResponseStore::new(
-            rows(options.eviction, options.memory),
-            options.variants.max(1),
-            disk,
-        ));
         Self {
-            store,
+            store: Arc::new(store),
             options,
             counts: Arc::default(),
             reasons: Arc::new(Reasons::new()),
@@ -214,19 +234,15 @@ impl EdgeCache {
         }
     }
 
-    /// Returns the size of the largest body that is stored whole.
-    #[cfg(feature = "mesh")]
-    pub(crate) const fn largest(&self) -> u64 {
-        self.options.largest
-    }
-
-    /// Returns a layer that puts this cache in front of a service, such as an `axum` router. The
-    /// service gets each request with its extensions, and upgrades such as WebSockets are passed
+    /// Returns a layer that puts this cache in front of a service, such as an `axum` router or
+    /// route. The service gets each request as it came, and upgrades such as WebSockets are passed
     /// through.
     ///
-    /// A nested router sees paths without its prefix, so put the layer on the outermost router.
+    /// Responses are kept by the host and URI that the client sent, wherever the layer stands. Only
+    /// those that state a lifetime, or say `public`, are shared. The layer sees only what is inside
+    /// it, so `Cache-Control` and `Vary` must be set there.
     pub fn layer(&self) -> CacheLayer {
-        CacheLayer(self.clone())
+        CacheLayer { cache: self.clone(), forwarding: Forwarding::default() }
     }
 
     /// Returns the request counts and the current size.
@@ -234,15 +250,16 @@ impl EdgeCache {
         Stats::read(&self.store, &self.counts)
     }
 
-    /// Invalidates matching responses, stored or in flight, and returns how many were stored. Scans
-    /// the whole cache unless the purge is for a single URL.
+    /// Invalidates matching responses, stored or in flight, and returns how many were stored. It
+    /// takes time for what it removes, and requests are served meanwhile.
     pub fn purge(&self, purge: &Purge) -> usize {
-        self.purge_within("", purge)
+        self.store.purge(&purge.clone().for_keys(), clock())
     }
 
-    /// Like [`purge`](Self::purge), but limited to the URLs that start with `prefix`.
-    pub(crate) fn purge_within(&self, prefix: &str, purge: &Purge) -> usize {
-        self.store.purge(&purge.clone().within(prefix), clock())
+    /// Like [`purge`](Self::purge), within one site, and for the clients of one host if given.
+    #[cfg(feature = "mesh")]
+    pub(crate) fn purge_within(&self, site: &str, host: Option<String>, purge: Purge) -> usize {
+        self.store.purge(&purge.within(site, host), clock())
     }
 
     /// Serves a request, forwarding it to the origin if necessary.
@@ -294,7 +311,7 @@ impl EdgeCache {
     async fn fall_back<O: Origin>(
         &self,
         missing: &KeyedRequest,
-        Fallback { page, placement }: Fallback,
+        Fallback { page, mut placement }: Fallback,
         origin: &O,
     ) -> Option<Response<Body>> {
         let mut parts = missing.parts.clone();
@@ -302,6 +319,8 @@ impl EdgeCache {
         uri.path_and_query = page?.into_parts().path_and_query;
         parts.uri = uri.try_into().ok()?;
         parts.extensions.remove::<CacheKey>();
+        // A route would answer for the missing path again, and that must not be stored as the page.
+        placement.is_bypassed |= parts.extensions.get().is_some_and(Embedded::is_routed);
         parts.extensions.insert(placement);
         let mut req = KeyedRequest::new(parts).ok()?;
         let response = self.answer_keyed(&mut req, Body::empty(), origin).await;
@@ -328,7 +347,7 @@ impl EdgeCache {
         self.counts[usize::from(!outcome.is_hit())].fetch_add(1, Ordering::Relaxed);
         let reason = response.extensions_mut().remove::<Option<Uncached>>();
         if reason.is_some() || matches!(outcome, CacheStatus::Forwarded { is_stored: true, .. }) {
-            self.reasons.record(&req.key, reason.flatten());
+            self.reasons.record(&req.keys.address, reason.flatten());
         }
         #[cfg(feature = "compression")]
         if let Some(compression) = &self.compression {

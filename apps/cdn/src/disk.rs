@@ -13,24 +13,21 @@ use aether_core::BlobId;
 use aether_mesh::{BlobStore, Node};
 use aether_store::{Batch, Durability, Keyspace, KeyspaceError, ReadError, Store};
 use futures::future::BoxFuture;
-use http_body_util::BodyExt as _;
 use quick_cache::{Lifecycle, OptionsBuilder, Weighter, sync::Cache};
 use tokio::sync::Semaphore;
 
 use self::{bodies::Bodies, record::Record};
 use crate::{
     body::SharedBody,
-    purge::KeyPurge,
+    clock::generation,
+    keys,
+    memory::Buffers,
     rules::addresses::normal,
-    store::{DiskTier, Stored},
+    store::{DiskTier, Loaded, Stored},
 };
 
 /// Maximum size of a body stored inline in its row, in bytes.
 const MAX_INLINE: u64 = 64 << 10;
-
-/// Maximum concurrent body writes. Further bodies stay in memory only, so that an origin that is
-/// faster than the disk can't fill the memory.
-const MAX_WRITES: usize = 16;
 
 /// The folder of the large bodies, in a node's data folder or the cache's own.
 const BODIES: &str = "cdn-bodies";
@@ -55,8 +52,8 @@ pub enum DiskError {
 struct RowMeta {
     /// The size of the row and its large bodies, in bytes.
     size: u64,
-    /// The tags of all responses in the row.
-    tags: Arc<[String]>,
+    /// The [stamp](DiskTier::stamp), which the row's first record has too.
+    stamp: u64,
     bodies: Box<[BlobId]>,
 }
 
@@ -65,7 +62,7 @@ impl RowMeta {
         let blobs = records.iter().filter_map(Record::blob);
         Self {
             size: row.len() as u64 + blobs.clone().map(|(_, len)| len).sum::<u64>(),
-            tags: records.iter().flat_map(|record| record.tags.clone()).collect(),
+            stamp: records.first().map_or(0, |record| record.stamp),
             bodies: blobs.map(|(id, _)| id).collect(),
         }
     }
@@ -97,12 +94,27 @@ impl Lifecycle<Arc<str>, RowMeta> for EvictionListener {
 
 /// A disk tier of rows in a store, and large bodies beside it.
 pub(crate) struct Disk {
-    bodies: Bodies,
+    bodies: Arc<Bodies>,
     store: Store,
     rows: Keyspace,
-    /// An index of all rows, which picks the rows to evict in the same way as the memory tier.
-    index: Cache<Arc<str>, RowMeta, SizeWeighter, RandomState, EvictionListener>,
-    writes: Semaphore,
+    /// Picks the rows to evict, in the same way as the memory tier.
+    queue: Cache<Arc<str>, RowMeta, SizeWeighter, RandomState, EvictionListener>,
+    /// The KiB of bodies that may wait to be written. Further bodies stay in memory only, so that an
+    /// origin that is faster than the disk can't fill the memory.
+    backlog: Semaphore,
+}
+
+/// The limits of a disk tier, and where it reports its rows with their tags.
+pub(crate) struct Opening<'a> {
+    pub(crate) limit: u64,
+    /// The size of the largest body, in bytes.
+    pub(crate) backlog: u64,
+    pub(crate) buffers: Buffers,
+    pub(crate) index: &'a mut dyn FnMut(&str, &[String]) -> Arc<str>,
+}
+
+fn kibibytes(bytes: u64) -> u32 {
+    u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(u32::MAX >> 3)
 }
 
 /// Opens the blob store for large bodies, in a temporary folder if none is given.
@@ -122,21 +134,20 @@ fn open_bodies(folder: Option<&Path>) -> Option<BlobStore> {
 }
 
 impl Disk {
-    pub(crate) fn on(node: &Node, limit: u64) -> Result<Self, DiskError> {
+    pub(crate) fn on(node: &Node, opening: Opening<'_>) -> Result<Self, DiskError> {
         let own = open_bodies(node.config().data.as_deref());
-        Self::open(
-            node.store().clone(),
-            Bodies::new(own, Some(node.blobs().store().clone())),
-            limit,
-        )
+        let bodies = Bodies::new(own, Some(node.blobs().store().clone()), opening.buffers.clone());
+        Self::open(node.store().clone(), bodies, opening)
     }
 
-    pub(crate) fn in_folder(folder: &Path, limit: u64) -> Result<Self, DiskError> {
+    pub(crate) fn in_folder(folder: &Path, opening: Opening<'_>) -> Result<Self, DiskError> {
         let store = Store::open(folder.join("store"), Default::default())?;
-        Self::open(store, Bodies::new(open_bodies(Some(folder)), None), limit)
+        let bodies = Bodies::new(open_bodies(Some(folder)), None, opening.buffers.clone());
+        Self::open(store, bodies, opening)
     }
 
-    fn open(store: Store, bodies: Bodies, limit: u64) -> Result<Self, DiskError> {
+    fn open(store: Store, bodies: Bodies, opening: Opening<'_>) -> Result<Self, DiskError> {
+        let Opening { limit, backlog, index, .. } = opening;
         let rows = store.keyspace("cdn")?;
         // Use a single shard, so that one body may be as large as the whole size limit.
         let options = OptionsBuilder::new()
@@ -145,9 +156,10 @@ impl Disk {
             .shards(1)
             .build()
             .expect("all required options are set");
-        let index =
+        let queue =
             Cache::with_options(options, SizeWeighter, RandomState::new(), EvictionListener);
-        let disk = Self { bodies, store, rows, index, writes: Semaphore::new(MAX_WRITES) };
+        let backlog = Semaphore::new(kibibytes(backlog) as usize);
+        let disk = Self { bodies: Arc::new(bodies), store, rows, queue, backlog };
         // Delete nothing until all rows are counted: a later row may reference the same body.
         let mut evicted = Vec::new();
         for item in disk.rows.prefix(&[]) {
@@ -159,21 +171,23 @@ impl Disk {
                 let known = RowMeta::new(&value, &records);
                 disk.bodies.acquire(&known.bodies);
                 // Earlier releases didn't normalize keys, so such rows are now unreachable.
-                match normal(key) == key {
-                    true => disk.index.insert_with_lifecycle(key.into(), known, &mut evicted),
-                    false => evicted.push((key.into(), known)),
+                if normal(keys::address(key)) != keys::address(key) {
+                    evicted.push((key.into(), known));
+                    continue;
                 }
+                let tags: Vec<_> = records.into_iter().flat_map(Record::into_tags).collect();
+                disk.queue.insert_with_lifecycle(index(key, &tags), known, &mut evicted);
             }
         }
-        disk.remove(evicted);
+        disk.delete(evicted);
         disk.bodies.sweep();
         Ok(disk)
     }
 
-    /// Deletes the data of entries that have left the index, except for rows that were replaced.
-    fn remove(&self, entries: Vec<Entry>) {
+    /// Deletes the data of entries that have left the queue, except for rows that were replaced.
+    fn delete(&self, entries: Vec<Entry>) {
         let mut batch = Batch::new();
-        let mut gone = entries.iter().filter(|(key, _)| !self.index.contains_key(key)).peekable();
+        let mut gone = entries.iter().filter(|(key, _)| !self.queue.contains_key(key)).peekable();
         if gone.peek().is_some() {
             gone.for_each(|(key, _)| _ = batch.remove(&self.rows, key.as_bytes()));
             // The store reports disk failures itself, and the memory tier keeps serving.
@@ -182,96 +196,76 @@ impl Disk {
         self.bodies.release(entries.into_iter().flat_map(|(_, known)| known.bodies).collect());
     }
 
-    fn remove_keys(&self, keys: &[Arc<str>]) {
-        self.remove(keys.iter().filter_map(|key| self.index.remove(key)).collect());
-    }
-
-    /// Returns the keys of a URL's row and of the rows derived from it, if the URL has a row.
-    fn keys_of(&self, address: &str) -> Vec<Arc<str>> {
-        if !self.index.contains_key(address) {
-            return Vec::new();
-        }
-        let derived = self.rows.prefix(format!("{address}#").as_bytes());
-        let derived =
-            derived.filter_map(|row| Some(std::str::from_utf8(&row.ok()?.0).ok()?.into()));
-        derived.chain([address.into()]).collect()
-    }
-
-    fn decode(&self, key: &[u8]) -> Option<Vec<Record>> {
-        let row = self.rows.get(key).ok()??;
-        ciborium::from_reader(&row[..]).ok()
-    }
-}
-
-impl DiskTier for Disk {
-    fn hold(&self, body: Arc<SharedBody>) -> BoxFuture<'_, Option<Arc<str>>> {
-        Box::pin(async move {
-            body.len().filter(|len| *len > MAX_INLINE && *len < self.index.capacity())?;
-            let _permit = self.writes.try_acquire().ok()?;
-            let bytes = body.read(0, None)?.collect().await.ok()?.to_bytes();
-            Some(self.bodies.add(bytes).await?.to_string().into())
-        })
-    }
-
-    fn settle(&self, name: &str) {
-        self.bodies.delete_unused(name.parse().into_iter().collect());
-    }
-
-    fn write(&self, key: &Arc<str>, stored: &[Arc<Stored>]) {
+    /// Queues a row for the store. Returns `None` if it can't be written.
+    fn put(&self, key: &str, stored: &[Arc<Stored>]) -> Option<RowMeta> {
         let mut records: Vec<_> = stored.iter().filter_map(|it| Record::from_stored(it)).collect();
         records.retain(|record| record.blob().is_none_or(|(id, _)| self.bodies.has(&id)));
-        if records.is_empty() {
-            return self.remove_keys(std::slice::from_ref(key));
-        }
+        records.first_mut()?.stamp = generation();
         let mut row = Vec::new();
         if let Err(error) = ciborium::into_writer(&records, &mut row) {
-            return tracing::warn!(%key, %error, "failed to encode response for the disk cache");
+            tracing::warn!(%key, %error, "failed to encode response for the disk cache");
+            return None;
         }
         let mut batch = Batch::new();
         batch.put(&self.rows, key.as_bytes(), &row);
         // If the disk is backlogged, skip the write: the response is refetched after a restart.
-        if self.store.try_commit(batch, Durability::Buffered).is_err() {
-            return self.remove_keys(std::slice::from_ref(key));
-        }
-        let known = RowMeta::new(&row, &records);
-        let mut evicted = Vec::new();
-        self.bodies.acquire(&known.bodies);
-        self.index.insert_with_lifecycle(key.clone(), known, &mut evicted);
-        self.remove(evicted);
+        drop(self.store.try_commit(batch, Durability::Buffered).ok()?);
+        Some(RowMeta::new(&row, &records))
+    }
+}
+
+impl DiskTier for Disk {
+    fn hold<'a>(&'a self, body: &'a SharedBody) -> BoxFuture<'a, Option<Arc<str>>> {
+        Box::pin(async move {
+            let len = body.len().filter(|len| *len > MAX_INLINE && *len < self.queue.capacity())?;
+            let _waiting = self.backlog.try_acquire_many(kibibytes(len)).ok()?;
+            let id = self.bodies.add(body.chunks()?).await?;
+            body.back_with(self.bodies.backing(id), len);
+            Some(id.to_string().into())
+        })
     }
 
-    fn find(&self, key: &Arc<str>) -> BoxFuture<'_, Vec<Arc<Stored>>> {
-        let key = key.clone();
+    fn settle(&self, name: &str) {
+        self.bodies.release(name.parse().into_iter().collect());
+    }
+
+    fn write(&self, key: &Arc<str>, stored: &[Arc<Stored>]) -> Vec<Arc<str>> {
+        let Some(known) = self.put(key, stored) else {
+            self.remove(std::slice::from_ref(key));
+            return Vec::new();
+        };
+        let mut evicted = Vec::new();
+        self.bodies.acquire(&known.bodies);
+        self.queue.insert_with_lifecycle(key.clone(), known, &mut evicted);
+        let keys = evicted.iter().map(|(key, _)| key.clone()).collect();
+        self.delete(evicted);
+        keys
+    }
+
+    fn remove(&self, keys: &[Arc<str>]) {
+        self.delete(keys.iter().filter_map(|key| self.queue.remove(key)).collect());
+    }
+
+    fn stamp(&self, key: &str) -> Option<u64> {
+        self.queue.peek(key).map(|known| known.stamp)
+    }
+
+    fn load<'a>(&'a self, key: &'a Arc<str>, has_room: bool) -> BoxFuture<'a, Option<Loaded>> {
         Box::pin(async move {
-            // Most URLs that aren't in memory aren't on disk either, and the index shows that
-            // without a disk read.
-            if self.index.get(&key).is_none() {
-                return Vec::new();
-            }
-            let mut found = Vec::new();
-            for record in self.decode(key.as_bytes()).into_iter().flatten() {
-                match record.read(&self.bodies).await {
-                    Ok(stored) => found.push(Arc::new(stored)),
+            self.queue.get(key)?;
+            let row = self.rows.get(key.as_bytes()).ok()??;
+            let records: Vec<Record> = ciborium::from_reader(&row[..]).ok()?;
+            let stamp = records.first()?.stamp;
+            let mut responses = Vec::new();
+            for record in records {
+                match record.read(key, &self.bodies, has_room).await {
+                    Ok(stored) => responses.push(Arc::new(stored)),
                     Err(error) => {
                         tracing::debug!(%key, %error, "failed to load response from the disk cache")
                     }
                 }
             }
-            found
+            (!responses.is_empty()).then_some(Loaded { stamp, responses })
         })
-    }
-
-    fn purge(&self, purge: &KeyPurge) -> Vec<Arc<str>> {
-        // Soft purges delete too: a response that needs revalidation may as well be refetched.
-        let matching: Vec<Arc<str>> = match purge.address() {
-            Some(address) => self.keys_of(address),
-            None => {
-                let matching =
-                    self.index.iter().filter(|(key, known)| purge.matches(key, &known.tags));
-                matching.map(|(key, _)| key).collect()
-            }
-        };
-        self.remove_keys(&matching);
-        matching
     }
 }

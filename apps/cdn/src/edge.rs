@@ -3,6 +3,7 @@
 //! - `state.rs`, `settings.rs`, `purging.rs`: the replicated site settings, and changes to them.
 //! - `path_rules.rs`, `rule_changes.rs`: the site's rules.
 //! - `following.rs`, `dns_records.rs`: receiving the settings, and the DNS records among them.
+//! - `embedded.rs`: opening an edge with one call.
 //! - `origin.rs`: request handling before and after the cache.
 //! - `claims.rs`, `sharing.rs`: fetching responses from other edges.
 //! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that edges exchange every second.
@@ -19,6 +20,7 @@ mod claims;
 mod clocks;
 mod copies;
 mod dns_records;
+mod embedded;
 mod error;
 mod following;
 #[cfg(all(fuzzing, feature = "compression", feature = "dns"))]
@@ -45,7 +47,7 @@ mod writes;
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -59,11 +61,14 @@ use tokio::sync::{Notify, watch};
 use tracing::Instrument as _;
 
 #[cfg(feature = "hosting")]
+pub(crate) use self::embedded::CATCH_UP_TIMEOUT;
+#[cfg(feature = "hosting")]
 pub(crate) use self::hosts::{HOST_TIMEOUT, HostCall, NoReply, Role};
 #[cfg(feature = "hosting")]
 pub(crate) use self::readiness::{NameState, NameStates};
 use self::{
     checks::Checks,
+    following::Hearing,
     origin::{OwnOrigin, SiteOrigin},
     path_rules::{Rates, RuleSet},
     sharing::Links,
@@ -71,6 +76,7 @@ use self::{
 };
 pub use self::{
     dns_records::DnsRecord,
+    embedded::Embed,
     error::EdgeError,
     origin::EdgeLayer,
     partners::PartnerTicket,
@@ -118,9 +124,12 @@ pub struct Edge {
     inner: Arc<Inner>,
     /// This handle's own origin, which overrides the site's source.
     own: Option<OwnOrigin>,
+    /// The edge's tasks, if its handles own them. The tasks' own handles don't.
+    tasks: Option<Arc<Mutex<Option<EdgeGuard>>>>,
 }
 
-/// A guard that keeps an edge serving its peers and applying their updates until dropped.
+/// A guard that keeps an edge serving its peers and applying their updates until dropped. After
+/// that, the edge hears no purges, and so serves without its cache.
 #[derive(Debug)]
 pub struct EdgeGuard {
     _service: ServiceHandle,
@@ -162,6 +171,11 @@ struct Inner {
     /// The same on all edges, since a loop may come back at any of them.
     loop_mark: LoopMark,
     loops: LoopGuard,
+    /// Whether the edge no longer receives the site's changes.
+    is_stopped: AtomicBool,
+    /// Whether it is [behind](Obstacle::Behind).
+    is_behind: AtomicBool,
+    warnings: Warnings,
     /// Notifies waiters of state changes.
     updates: watch::Sender<()>,
     /// Triggers an immediate poll of the other edges.
@@ -178,6 +192,12 @@ struct Inner {
     applied_purges: Keyspace,
 }
 
+/// What is logged only once, although each request may give cause.
+struct Warnings {
+    stopped: Once,
+    no_client: Once,
+}
+
 /// Whether `text` is a path that a client could request.
 fn is_path(text: &str) -> bool {
     text.starts_with('/') && !text.contains('#')
@@ -190,6 +210,7 @@ fn edge_row(peer: &PeerId) -> String {
 
 impl Edge {
     /// Starts serving a site with the other edges in its space, from their shared state.
+    /// [`embed`](Self::embed) does this and more in one call.
     ///
     /// # Errors
     /// Fails if the node already has an edge of this site, or the shared state can't be read.
@@ -227,6 +248,9 @@ impl Edge {
             rates: Rates::default(),
             host_names: RwLock::default(),
             loops: LoopGuard::default(),
+            is_stopped: AtomicBool::default(),
+            is_behind: AtomicBool::default(),
+            warnings: Warnings { stopped: Once::new(), no_client: Once::new() },
             updates: watch::Sender::new(()),
             poll_now: Notify::new(),
             publishing: tokio::sync::Mutex::default(),
@@ -236,10 +260,10 @@ impl Edge {
             known_edges: node.store().keyspace("cdn-edges")?,
             applied_purges: node.store().keyspace("cdn-purges")?,
         };
-        let edge = Self { inner: Arc::new(inner), own: None };
+        let edge = Self { inner: Arc::new(inner), own: None, tasks: None };
         let changes = edge.records().watch(None);
         edge.load_purges()?;
-        edge.apply_all()?;
+        edge.apply_aside(Self::apply_all).await?;
         edge.recall_edges()?;
         if edge.is_partner() {
             edge.expect_settings();
@@ -263,7 +287,8 @@ impl Edge {
         }
         let mut tasks = JoinSet::new();
         let span = tracing::info_span!(parent: None, "edge", service = edge.inner.service);
-        tasks.spawn(edge.clone().apply_changes(changes).instrument(span.clone()));
+        let following = edge.clone().apply_changes(changes, Hearing(edge.clone()));
+        tasks.spawn(following.instrument(span.clone()));
         tasks.spawn(edge.clone().warn_of_rival().instrument(span.clone()));
         tasks.spawn(edge.clone().keep_copies().instrument(span.clone()));
         tasks.spawn(edge.clone().keep_checking_origins().instrument(span.clone()));

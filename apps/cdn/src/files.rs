@@ -3,15 +3,15 @@
 use std::{fmt, ops::Range, sync::Arc};
 
 use aether_core::BlobId;
-use aether_mesh::blobs::{Blobs, Collection, Entry, MAX_READ};
+use aether_mesh::blobs::{BlobStatus, Blobs, Collection, Entry, MAX_READ};
 use futures::stream;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body::Frame;
 use tokio::sync::OnceCell;
 
 use crate::{
-    body::{Body, Failure},
-    origin::{Origin, OwnContent},
+    body::{Body, CHUNK, Failure},
+    origin::{OnDisk, Origin, OwnContent},
     rules::ranges,
 };
 
@@ -65,12 +65,12 @@ impl Files {
     }
 }
 
-/// Returns a body that streams a part of a blob.
-fn body(blobs: Blobs, id: BlobId, part: Range<u64>) -> Body {
+/// Returns a body that streams a part of a blob, in pieces of this size.
+fn body(blobs: Blobs, id: BlobId, part: Range<u64>, piece: u64) -> Body {
     let pieces = stream::try_unfold(part.start, move |at| {
         let blobs = blobs.clone();
         async move {
-            let end = part.end.min(at + CHUNK_SIZE);
+            let end = part.end.min(at + piece);
             if at == end {
                 return Ok(None);
             }
@@ -160,7 +160,13 @@ impl Origin for Files {
                 _ => (status, 0..entry.size),
             };
             *response.status_mut() = status;
-            *response.body_mut() = body(self.blobs.clone(), entry.id, part);
+            let blobs = self.blobs.clone();
+            // What is here already is read in small pieces, since a slow client holds on to them.
+            let is_here = matches!(blobs.status(&entry.id), BlobStatus::Complete { .. });
+            let piece = if is_here { CHUNK } else { CHUNK_SIZE };
+            *response.body_mut() = body(blobs.clone(), entry.id, part, piece);
+            let backing = move |part| Some(body(blobs.clone(), entry.id, part, CHUNK));
+            response.extensions_mut().insert(OnDisk(Arc::new(backing)));
         }
         Ok(response)
     }

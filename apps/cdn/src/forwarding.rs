@@ -144,9 +144,24 @@ impl Forwarding {
         peer: IpAddr,
         is_secure: bool,
     ) -> Visitor {
-        let mut visitor = Visitor { path: vec![peer], is_secure, ..Visitor::default() };
+        if !self.is_proxy(peer) {
+            for name in OTHER_ADDRESSES {
+                request.headers_mut().remove(name);
+            }
+        }
+        self.visitor(request, Some(peer), is_secure)
+    }
+
+    /// Like [`identify`](Self::identify), but leaves the request as it is.
+    pub(crate) fn visitor<B>(
+        &self,
+        request: &Request<B>,
+        peer: Option<IpAddr>,
+        is_secure: bool,
+    ) -> Visitor {
+        let mut visitor = Visitor { path: Vec::from_iter(peer), is_secure, ..Visitor::default() };
         let mut host = None;
-        if self.is_proxy(peer) {
+        if peer.is_some_and(|peer| self.is_proxy(peer)) {
             let fields = request.headers();
             // Each proxy appends its peer's address, so entries to the left of an untrusted address
             // may be forged.
@@ -162,10 +177,6 @@ impl Forwarding {
                     [&b"https"[..], b"wss"].contains(&&*scheme.to_ascii_lowercase());
             }
             host = members(fields, &HOST).last().and_then(|host| Authority::try_from(host).ok());
-        } else {
-            for name in OTHER_ADDRESSES {
-                request.headers_mut().remove(name);
-            }
         }
         if let Some(origin_host) = self.origin_host {
             let host = host.or_else(|| authority(request)).filter(|it| !it.as_str().contains('@'));
@@ -177,7 +188,7 @@ impl Forwarding {
 }
 
 /// Returns the address of a request's client, as reported by trusted proxies, if the request was
-/// received by a [`Server`](crate::Server).
+/// received by a [`Server`](crate::Server), or by a layer that has axum's `ConnectInfo`.
 pub fn client_address(request: &Parts) -> Option<IpAddr> {
     request.extensions.get::<Visitor>()?.address()
 }
@@ -195,6 +206,16 @@ pub(crate) fn authority<B>(request: &Request<B>) -> Option<Authority> {
     request.uri().authority().cloned().or_else(named)
 }
 
+/// Whether a client could change the origin's response with a header that isn't in the cache key.
+pub(crate) fn is_unkeyed(name: &HeaderName, is_safe_method: bool) -> bool {
+    let mut names = UNKEYED.iter().chain(OVERRIDES.iter().filter(|_| is_safe_method));
+    // CGI, WSGI and PHP don't tell `X_Real_IP` from `X-Real-IP`.
+    match name.as_str().contains('_').then(|| name.as_str().replace('_', "-")) {
+        None => names.any(|it| it == name),
+        Some(name) => names.chain(&[FOR, REAL_IP]).chain(&OTHER_ADDRESSES).any(|it| *it == *name),
+    }
+}
+
 /// Sets the host and strips unkeyed headers, so that the origin sees only the keyed URL.
 pub(crate) fn sanitize(mut request: Request<Body>, host: HeaderValue) -> Request<Body> {
     if request.extensions().get::<Visitor>().is_none_or(|visitor| visitor.host.is_none())
@@ -206,17 +227,7 @@ pub(crate) fn sanitize(mut request: Request<Body>, host: HeaderValue) -> Request
     *request.uri_mut() = path.map_or_else(Default::default, Uri::from);
     let is_safe = request.method().is_safe();
     let fields = request.headers_mut();
-    // CGI, WSGI and PHP don't tell `X_Real_IP` from `X-Real-IP`.
-    let is_unkeyed = |name: &&HeaderName| {
-        let mut names = UNKEYED.iter().chain(OVERRIDES.iter().filter(|_| is_safe));
-        let dashed = name.as_str().contains('_').then(|| name.as_str().replace('_', "-"));
-        match dashed {
-            None => names.any(|it| it == *name),
-            Some(name) => {
-                names.chain(&[FOR, REAL_IP]).chain(&OTHER_ADDRESSES).any(|it| *it == *name)
-            }
-        }
-    };
+    let is_unkeyed = |name: &&HeaderName| is_unkeyed(name, is_safe);
     for name in fields.keys().filter(is_unkeyed).cloned().collect::<Vec<_>>() {
         fields.remove(name);
     }

@@ -54,6 +54,7 @@
 //! - [`serve`], [`Server`]: the public HTTP server, a reverse proxy.
 //! - [`Explanation`], [`Uncached`]: what is cached for a URL, or why it isn't cached.
 //! - [`Edge`], [`Source`], [`PathRule`]: a site served jointly by several edges of a mesh.
+//!   [`Edge::embed`] starts one.
 //! - [`EdgeStatus`], [`Obstacle`]: whether an edge is able to serve.
 //! - [`NameServer`], [`DnsRecord`]: sends each client to a nearby edge that is able.
 //! - [`hosting`]: all of these together, with HTTPS and automatic certificates.
@@ -67,14 +68,17 @@
 //! |---|---|
 //! | `rules` | the pure rules of HTTP caching |
 //! | `clock` | time and randomness |
+//! | `memory` | counting the memory of bodies, wherever they are |
 //! | `body` | message bodies that are received once and read by many clients |
 //! | `wire` | the CBOR encoding of headers |
 //! | `windows` | the flow control windows of HTTP/2 |
+//! | `keys` | the keys of stored rows |
 //! | `purge` | invalidation of responses before they expire |
-//! | `store` | the in-memory store, eviction and request collapsing |
+//! | `store` | the store, its index, eviction and request collapsing |
 //! | `disk` | the disk tier, which survives restarts |
 //! | `interim` | interim responses, such as `103 Early Hints` |
 //! | `forwarding` | the client's address, and the headers that pass it to the origin |
+//! | `embedding` | requests that come through a layer |
 //! | `loops` | requests that come back to the cache that forwarded them |
 //! | `uploads` | request bodies that the origin may reject early |
 //! | `origin` | the `Origin` trait, and the HTTP client for one origin server |
@@ -100,6 +104,7 @@ mod dns;
 mod earlier;
 #[cfg(feature = "mesh")]
 mod edge;
+mod embedding;
 #[cfg(feature = "mesh")]
 mod figures;
 #[cfg(feature = "mesh")]
@@ -110,7 +115,9 @@ pub mod fuzz;
 #[cfg(feature = "hosting")]
 pub mod hosting;
 mod interim;
+mod keys;
 mod loops;
+mod memory;
 mod origin;
 mod purge;
 mod rate_limit;
@@ -132,7 +139,7 @@ pub use self::{
     disk::DiskError,
     edge::{
         ChangeReport, Conditions, DnsRecord, Edge, EdgeError, EdgeGuard, EdgeLayer, EdgeState,
-        EdgeStatus, Location, Obstacle, PartnerTicket, PathRule, Place, PublishOptions,
+        EdgeStatus, Embed, Location, Obstacle, PartnerTicket, PathRule, Place, PublishOptions,
         PublishProgress, Published, Receipt, RecentPurge, Rule, RuleChange, RuleOutcome,
         RuleVerdict, Source, Visit, WarmReport,
     },

@@ -15,8 +15,9 @@ use tower_service::Service;
 pub(crate) use self::upstream::{TimedOut, is_retryable};
 pub use self::upstream::{Upstream, UpstreamError};
 use crate::{
-    body::{Body, Failure},
-    rules::fields::members,
+    body::{Backing, Body, Failure},
+    embedding::Embedded,
+    rules::{fields::members, storing::Audience},
 };
 
 /// A request extension marking the response as storable, so that it may be fetched from another
@@ -40,11 +41,6 @@ impl CacheKey {
         Self(format!("{slash}{}", path.replace('#', "%23")))
     }
 }
-
-/// A request extension that marks the client's address as unknown, which means that requests can't
-/// be attributed to one client.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct UnknownClient;
 
 /// A request extension with the file version that a slice must match.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -78,6 +74,11 @@ pub(crate) fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnContent;
 
+/// A response extension for content that is on this edge's disk: all of the file, whatever range
+/// the response has.
+#[derive(Clone)]
+pub(crate) struct OnDisk(pub(crate) Backing);
+
 /// A response extension marking the body as omitted, because it is fetched from another edge in
 /// slices.
 #[derive(Clone, Copy, Debug)]
@@ -94,6 +95,8 @@ pub(crate) struct Placement {
     pub(crate) partition: u64,
     /// Whether the request neither gets a stored response nor leaves one.
     pub(crate) is_bypassed: bool,
+    /// The requests among which a rule shares the response, unless the origin forbids that.
+    pub(crate) shared_with: Option<Audience>,
 }
 
 /// A request extension with the page to serve if the response has status 404.
@@ -153,7 +156,8 @@ where
     B: http_body::Body<Data = bytes::Bytes> + Send + 'static,
     B::Error: Into<Failure>,
 {
-    async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
+    async fn fetch(&self, mut request: Request<Body>) -> Result<Response<Body>, Failure> {
+        Embedded::restore(&mut request);
         let mut service = self.0.clone();
         std::future::poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
         Ok(service.call(request).await.map_err(Into::into)?.map(Body::new))

@@ -1,15 +1,20 @@
 //! Purges: invalidation of responses before they expire.
 
+use std::sync::Arc;
+
 use http::{HeaderMap, HeaderName};
 
-use crate::rules::{addresses::normal, fields::members};
+use crate::{
+    keys,
+    rules::{addresses::normal, fields::members},
+};
 
 /// The set of responses that a purge applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub enum Scope {
-    /// One address. An `Edge` takes a path with its query, such as `/a?b`. An `EdgeCache` takes the
-    /// host too, as in `example.org/a?b`.
+    /// One address. An `Edge` takes a path with its query, such as `/a?b`. An `EdgeCache` takes that
+    /// for all hosts, or one with a host, as in `example.org/a?b`.
     Address(String),
     /// All addresses with this prefix.
     Prefix(String),
@@ -29,19 +34,6 @@ pub struct Purge {
     pub is_soft: bool,
 }
 
-impl Scope {
-    /// Prepends `host` to a scope that contains only a path.
-    #[cfg(feature = "mesh")]
-    pub(crate) fn with_host(self, host: &str) -> Self {
-        match self {
-            Self::Address(path) => Self::Address(format!("{host}{path}")),
-            Self::Prefix(path) => Self::Prefix(format!("{host}{path}")),
-            Self::All => Self::Prefix(format!("{host}/")),
-            Self::Tag(name) => Self::Tag(name),
-        }
-    }
-}
-
 impl Purge {
     /// Normalizes the address or prefix to the form used in cache keys.
     pub(crate) fn normalized(self) -> Self {
@@ -53,46 +45,80 @@ impl Purge {
         Self { scope, ..self }
     }
 
-    /// Limits the purge to the cache keys with this prefix.
-    pub(crate) fn within(self, prefix: &str) -> KeyPurge {
-        KeyPurge { purge: self.normalized(), prefix: prefix.to_owned() }
+    /// Resolves a purge whose address or prefix may begin with a site.
+    pub(crate) fn for_keys(self) -> KeyPurge {
+        let Self { scope, is_soft } = self.normalized();
+        let named = |site: &str| match site {
+            "" => Sites::StartingWith(String::new()),
+            site => Sites::One(site.to_owned()),
+        };
+        let (sites, scope) = match &scope {
+            Scope::Address(address) => {
+                let (site, path) = keys::split_site(address);
+                (named(site), Scope::Address(path.to_owned()))
+            }
+            Scope::Prefix(prefix) => match keys::split_site(prefix) {
+                (start, "") => (Sites::StartingWith(start.to_owned()), Scope::All),
+                (site, path) => (named(site), Scope::Prefix(path.to_owned())),
+            },
+            Scope::Tag(_) | Scope::All => (named(""), scope),
+        };
+        KeyPurge { sites, scope, host: None, is_soft }
+    }
+
+    /// Resolves a purge of one site, whose address or prefix is a path.
+    #[cfg(feature = "mesh")]
+    pub(crate) fn within(self, site: &str, host: Option<String>) -> KeyPurge {
+        let Self { scope, is_soft } = self.normalized();
+        KeyPurge { sites: Sites::One(site.to_owned()), scope, host, is_soft }
     }
 }
 
-/// A purge in the form that is matched against cache keys.
+/// The sites that a purge applies to.
+#[derive(Clone, Debug)]
+pub(crate) enum Sites {
+    One(String),
+    StartingWith(String),
+}
+
+/// A purge in the form that is matched against [keys].
 #[derive(Clone, Debug)]
 pub(crate) struct KeyPurge {
-    purge: Purge,
-    prefix: String,
+    pub(crate) sites: Sites,
+    /// An address or prefix in it is a path.
+    pub(crate) scope: Scope,
+    /// Limits the purge to the rows that serve the clients of this host name.
+    pub(crate) host: Option<String>,
+    pub(crate) is_soft: bool,
 }
 
 impl KeyPurge {
-    pub(crate) const fn is_soft(&self) -> bool {
-        self.purge.is_soft
-    }
-
-    /// Returns the address, if the purge targets exactly one.
-    pub(crate) fn address(&self) -> Option<&str> {
-        match &self.purge.scope {
-            Scope::Address(address) => Some(address),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn matches(&self, key: &str, tags: &[String]) -> bool {
-        let is_in_scope = match &self.purge.scope {
-            Scope::Address(address) => key == address,
-            Scope::Prefix(prefix) => key.starts_with(&prefix[..]),
-            Scope::Tag(tag) => tags.contains(tag),
-            Scope::All => true,
+    pub(crate) fn matches_key(&self, key: &str) -> bool {
+        let (site, path) = keys::split_site(keys::address(key));
+        let has_site = match &self.sites {
+            Sites::One(name) => site == name,
+            Sites::StartingWith(start) => site.starts_with(start),
         };
-        is_in_scope && key.starts_with(&self.prefix)
+        let has_path = match &self.scope {
+            Scope::Address(address) => path == address,
+            Scope::Prefix(prefix) => path.starts_with(prefix),
+            Scope::Tag(_) | Scope::All => true,
+        };
+        let is_served = |host: &String| ["", host].contains(&keys::host(key));
+        has_site && has_path && self.host.as_ref().is_none_or(is_served)
+    }
+
+    pub(crate) fn matches_tags(&self, tags: &Tags) -> bool {
+        match &self.scope {
+            Scope::Tag(wanted) => tags.iter().any(|tag| tag == wanted),
+            _ => true,
+        }
     }
 }
 
 /// Returns the form that a host and path have in cache keys.
 pub(crate) fn normal_address(address: &str) -> String {
-    let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
+    let (host, path) = keys::split_site(address);
     format!("{}{}", host.to_ascii_lowercase(), normal(path))
 }
 
@@ -107,11 +133,29 @@ pub(crate) fn split_url(url: &str) -> Option<(&str, String)> {
     (is_web && !host.is_empty()).then(|| (host, format!("{slash}{address}")))
 }
 
-/// Maximum number of tags per response.
-const MAX_TAGS: usize = 256;
+/// The tags by which a response can be purged. They are kept one a line, in a single allocation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tags(Arc<str>);
 
-/// Returns the tags that the origin attached to a response.
-pub(crate) fn tags(fields: &HeaderMap) -> Vec<String> {
+impl Tags {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.split_terminator('\n')
+    }
+}
+
+impl<T: AsRef<str>> FromIterator<T> for Tags {
+    fn from_iter<I: IntoIterator<Item = T>>(tags: I) -> Self {
+        let tags: Vec<T> = tags.into_iter().collect();
+        let mut tags: Vec<&str> =
+            tags.iter().map(T::as_ref).filter(|tag| !tag.is_empty()).collect();
+        tags.sort_unstable();
+        tags.dedup();
+        if tags.is_empty() { Self::default() } else { Self(tags.join("\n").into()) }
+    }
+}
+
+/// Returns all tags that the origin attached to a response.
+pub(crate) fn tags(fields: &HeaderMap) -> Tags {
     let words = fields.get_all(HeaderName::from_static("surrogate-key")).into_iter();
     let words = words.flat_map(|line| line.as_bytes().split(u8::is_ascii_whitespace));
     let listed = HeaderName::from_static("cache-tag");
@@ -121,8 +165,9 @@ pub(crate) fn tags(fields: &HeaderMap) -> Vec<String> {
         name.strip_prefix(b"\"").and_then(|name| name.strip_suffix(b"\"")).unwrap_or(name)
     });
     let all = words.chain(members(fields, &listed)).chain(groups);
-    let names = all.filter_map(|name| String::from_utf8(name.to_vec()).ok());
-    names.filter(|name| !name.is_empty()).take(MAX_TAGS).collect()
+    // A tag that isn't UTF-8 is taken for Latin-1, as HTTP once specified.
+    let latin = |name: &[u8]| name.iter().copied().map(char::from).collect();
+    all.map(|name| str::from_utf8(name).map_or_else(|_| latin(name), str::to_owned)).collect()
 }
 
 #[cfg(test)]
@@ -135,6 +180,7 @@ mod tests {
         fields.insert("surrogate-key", "a b".parse().unwrap());
         fields.insert("cache-tag", "c, d".parse().unwrap());
         fields.insert("cache-groups", "\"e f\"".parse().unwrap());
-        assert_eq!(tags(&fields), ["a", "b", "c", "d", "e f"]);
+        fields.append("cache-tag", http::HeaderValue::from_bytes(b"a,\xe9").unwrap());
+        assert_eq!(tags(&fields).iter().collect::<Vec<_>>(), ["a", "b", "c", "d", "e f", "é"]);
     }
 }

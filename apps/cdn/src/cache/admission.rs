@@ -2,7 +2,8 @@
 //! the waiting requests, or only passed through.
 
 use std::{
-    sync::Arc,
+    ops::Range,
+    sync::{Arc, Weak},
     time::{Duration, SystemTime},
 };
 
@@ -11,39 +12,33 @@ use http::{
     header::{self, Entry},
     response::Parts,
 };
-use http_body::Frame;
-use http_body_util::BodyExt as _;
-use tokio::time::timeout;
 
 use super::{
     EdgeCache, Uncached,
+    filling::{Keeping, pump},
     request::KeyedRequest,
-    response::{apply_conditions, respond},
+    response::respond,
     slices::{SLICE_SIZE, is_sliceable},
 };
 use crate::{
-    body::{Body, NoReaders, SharedBody},
+    body::{Body, Feed, SharedBody},
     clock::generation,
-    origin::{Born, HeadOnly, OwnContent},
+    origin::{Born, HeadOnly, OnDisk, OwnContent},
     purge,
     rules::{
         conditions,
         control::{Control, hide},
-        fields::remove_hops,
+        fields::{is_compressible, remove_hops},
         freshness::{Policy, Times},
         ranges::content_range,
         storing::{self, Audience, Uncacheable},
         vary::{Selection, vary_on_encoding},
     },
-    store::{Flight, OriginFailure, Row, Slices, Stored},
+    store::{Flight, OriginFailure, Row, Slices, Stored, compact},
 };
 
 /// How long requests for a URL aren't collapsed after it returned an uncacheable response.
 pub(super) const BYPASS_TTL: Duration = Duration::from_secs(120);
-/// A body that stalls for this long is no longer stored, so that new requests go to the origin.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// A body that stalls for this long is aborted, even for the clients that are reading it.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum size of an error page that is kept for the requests that waited for it, in bytes.
 const MAX_ERROR_PAGE: u64 = 1 << 20;
 
@@ -81,34 +76,27 @@ impl EdgeCache {
         let len = http_body::Body::size_hint(&body).exact().filter(|_| is_whole);
         let len = part.as_ref().map(|(_, len)| *len).or(len);
         let mut verdict = self.judge(req, &parts, len, times);
-        let is_own = parts.extensions.get::<OwnContent>().is_some();
-        let too_large = len.filter(|len| *len > self.options.largest);
-        if let (Some(total), None) = (too_large, verdict.refusal) {
-            let each = SLICE_SIZE.min(self.options.largest);
-            let is_sliced_elsewhere = parts.extensions.get::<HeadOnly>().is_some();
-            let has_slices = is_sliced_elsewhere || is_sliceable(parts.status, &parts.headers);
-            if has_slices && !is_own && each > 0 {
-                let body = (body, part.map_or(0, |(range, _)| range.start));
-                let slices = Slices { total, each };
-                return self.admit_sliced(flight, req, (verdict, slices), parts, body);
-            }
-            verdict.refusal = Some(Uncached::TooLarge);
+        if let Some(slices) =
+            self.slices_for(req, &parts, len).filter(|_| verdict.refusal.is_none())
+        {
+            let body = (body, part.map_or(0..slices.total, |(range, _)| range));
+            return self.admit_sliced(flight, req, (verdict, slices), parts, body);
         }
+        let is_too_large = len.is_some_and(|len| len > self.options.largest);
+        verdict.refusal = verdict.refusal.or(is_too_large.then_some(Uncached::TooLarge));
         parts.extensions.insert(verdict.refusal);
         if verdict.refusal.is_some() || !is_whole {
-            record_hint(flight, req, (parts.status, &verdict), times.came);
+            self.record_hint(flight, req, (parts.status, &verdict), times.came);
         }
         // A body of unknown length is treated as a stream: each client needs its own.
-        let is_shareable =
-            verdict.is_shareable && !flight.is_solo() && len.is_some() && req.is_client_known();
-        if !is_whole || too_large.is_some() || verdict.refusal.is_some() && !is_shareable {
-            let response = Response::from_parts(parts, body);
-            return (
-                if flight.is_solo() { response } else { apply_conditions(response, req) },
-                false,
-            );
+        let is_shareable = verdict.is_shareable && !flight.is_solo() && len.is_some();
+        if !is_whole || is_too_large || verdict.refusal.is_some() && !is_shareable {
+            return (Response::from_parts(parts, body), false);
         }
         let stored = Arc::new(verdict.stored);
+        if let (Some(OnDisk(backing)), Some(len)) = (parts.extensions.remove(), len) {
+            stored.content.back_with(backing, len);
+        }
         let mut response =
             respond(&stored, req, None).expect("no part of the body has been consumed yet");
         response.headers_mut().extend(verdict.own);
@@ -119,8 +107,44 @@ impl EdgeCache {
             stored.content.release();
         }
         // Content that the edge serves itself is already on disk, so don't write it again.
-        self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored && !is_own));
+        let is_own = parts.extensions.get::<OwnContent>().is_some();
+        self.fill(flight, stored, body, Keeping::of(is_stored, is_own));
         (response, is_stored)
+    }
+
+    /// Returns the layout of a response of `len` bytes, if it is to be stored in slices. Text stays
+    /// whole for as long as it fits, so that it is compressed only once.
+    fn slices_for(&self, req: &KeyedRequest, parts: &Parts, len: Option<u64>) -> Option<Slices> {
+        let slices = Slices { total: len?, each: self.slice_size() };
+        let limit =
+            if is_compressible(&parts.headers) { self.options.largest } else { slices.each };
+        let is_sliced = parts.extensions.get::<HeadOnly>().is_some()
+            || slices.total > limit && is_sliceable(parts.status, &parts.headers);
+        (is_sliced && slices.each > 0 && req.parts.method == Method::GET).then_some(slices)
+    }
+
+    pub(crate) fn slice_size(&self) -> u64 {
+        SLICE_SIZE.min(self.options.largest)
+    }
+
+    /// Records how to handle later requests for a URL whose response wasn't stored.
+    fn record_hint(
+        &self,
+        flight: &Flight,
+        req: &KeyedRequest,
+        (status, verdict): (StatusCode, &Verdict),
+        now: SystemTime,
+    ) {
+        // If the response is uncacheable only because of this request, other requests may still get a
+        // cacheable one.
+        let is_own = req.parts.method != Method::GET
+            || flight.is_solo() && req.audience > Audience::Strangers
+            || status == StatusCode::RANGE_NOT_SATISFIABLE;
+        match verdict.refusal {
+            None => self.store.set_hint(&req.keys.own, Row::Partial(verdict.stored.audience)),
+            Some(_) if is_own || status.is_server_error() => {}
+            Some(_) => self.store.set_hint(&req.keys.own, Row::Bypass(now + BYPASS_TTL)),
+        }
     }
 
     /// Tells the waiting requests that the origin has failed, and gives them its error page unless
@@ -132,7 +156,9 @@ impl EdgeCache {
         response: Response<Body>,
         times: Times,
     ) -> Response<Body> {
-        if flight.is_solo() {
+        // An application's crash may be about one user, whom the cache can't tell from the others.
+        let is_crash = response.status() == StatusCode::INTERNAL_SERVER_ERROR;
+        if flight.is_solo() || is_crash && req.is_embedded() {
             return response;
         }
         let (mut parts, mut body) = response.into_parts();
@@ -144,13 +170,14 @@ impl EdgeCache {
         if let Some(content) = page.as_ref().map(|page| page.content.clone()) {
             let own = content.read(0, len).expect("no part of the body has been consumed yet");
             let source = std::mem::replace(&mut body, own);
+            let store = self.store.clone();
             #[expect(
                 clippy::disallowed_methods,
                 reason = "the task ends with the body or its last reader"
             )]
-            aether_task::spawn(
-                async move { pump(source, &content, (MAX_ERROR_PAGE, || {})).await },
-            );
+            aether_task::spawn(async move {
+                pump(source, &content, &store, (MAX_ERROR_PAGE, || {})).await
+            });
         }
         flight.fail(OriginFailure {
             status: parts.status,
@@ -199,55 +226,74 @@ impl EdgeCache {
         let question = (&req.parts.method, req.fields());
         let checked = storing::check(question, (status, &fields), &control, &policy);
         let checked = selection.as_ref().map_or(Err(Uncacheable::Varies), |_| checked);
+        let is_unspoken = req.is_embedded() && !is_shared_on_purpose(&fields, &control, &policy);
+        let checked = checked.and(if is_unspoken { Err(Uncacheable::Useless) } else { Ok(()) });
         let refusal = checked.err().map(|why| Uncached::of(why, (status, &fields), &control));
         let is_impersonal = matches!(checked, Ok(()) | Err(Uncacheable::Useless))
+            && !is_unspoken
             && (policy.is_of_use() || storing::is_silent(&fields, &control))
             && !parts.headers.contains_key(header::TRAILER);
         let is_shareable = is_impersonal && storing::is_of_the_moment(status, &fields, &control);
         let audience = Audience::of(&fields, &control, &policy);
         let own = take_private(&mut fields, &control);
+        let is_for_all_hosts = parts.extensions.get::<OwnContent>().is_some();
         let stored = Stored {
+            key: if is_for_all_hosts { &req.keys.address } else { &req.keys.own }.clone(),
             status,
             selection: selection.unwrap_or_default(),
             spelling: req.spelling.clone(),
-            base: req.base.clone().filter(|_| parts.extensions.get::<OwnContent>().is_none()),
+            base: req.base.clone().filter(|_| !is_for_all_hosts),
             partition: req.placement.partition,
             is_joinable: !is_stream(&fields),
             generation: generation(),
             slices: None,
+            feed: Weak::new(),
             audience,
             policy,
-            content: SharedBody::new(true),
+            content: SharedBody::new(),
             len,
-            tags: purge::tags(&fields).into(),
-            fields,
+            tags: purge::tags(&parts.headers),
+            fields: compact(&fields),
             name: None,
         };
         Verdict { stored, own, refusal, is_shareable, is_impersonal }
     }
 
-    /// Stores the head of a large response, and streams its body to the client. The body begins at
-    /// the given offset.
+    /// Stores the head of a large response. Its body, which has the given range of the file, feeds
+    /// the slices that it contains.
     fn admit_sliced(
         &self,
         flight: &Flight,
         req: &KeyedRequest,
         (Verdict { stored, own, .. }, slices): (Verdict, Slices),
         parts: Parts,
-        body: (Body, u64),
+        (body, range): (Body, Range<u64>),
     ) -> (Response<Body>, bool) {
-        let content = SharedBody::from_bytes(bytes::Bytes::new());
-        let head = Arc::new(Stored { slices: Some(slices), content, len: Some(0), ..stored });
+        let first = slices.range(range.start.div_ceil(slices.each));
+        let is_head_only = parts.extensions.get::<HeadOnly>().is_some();
+        let has_slice = !is_head_only && !first.is_empty() && first.end <= range.end;
+        // A file on this edge's disk is read again at no cost.
+        let (feed, unused) = match has_slice && parts.extensions.get::<OnDisk>().is_none() {
+            true => (Some(Arc::new(Feed::new(body, range, first.start))), None),
+            false => (None, Some(body)),
+        };
+        let head = Arc::new(Stored {
+            slices: Some(slices),
+            feed: feed.as_ref().map(Arc::downgrade).unwrap_or_default(),
+            content: SharedBody::from_chunks([]),
+            len: Some(0),
+            ..stored
+        });
         let is_stored = flight.store(head.clone());
-        if parts.extensions.get::<HeadOnly>().is_some() {
-            let mut response =
-                respond(&head, req, None).expect("a response without a body can always be built");
-            response.headers_mut().extend(own);
-            return (response, is_stored);
+        if let Some(body) = unused.filter(|_| !has_slice && !is_head_only) {
+            return (Response::from_parts(parts, body), is_stored);
         }
-        let body = if is_stored { self.tee((head, slices), req, body) } else { body.0 };
-        let response = Response::from_parts(parts, body);
-        (if flight.is_solo() { response } else { apply_conditions(response, req) }, is_stored)
+        let mut response =
+            respond(&head, req, None).expect("a response without a body can always be built");
+        response.headers_mut().extend(own);
+        // This keeps the feed until the body is attached.
+        response.extensions_mut().insert(feed);
+        (response, is_stored)
     }
 
     /// Updates and serves a stored response that the origin has revalidated. Also returns whether
@@ -285,40 +331,25 @@ impl EdgeCache {
             &control,
             &stored.policy,
         );
+        stored.tags = before.tags.iter().chain(purge::tags(new).iter()).collect();
+        stored.fields = compact(&stored.fields);
         let stored = Arc::new(stored);
         let may_stay = checked.is_ok() && !is_widened;
         let is_stored = may_stay && flight.store(stored.clone());
+        let response = respond(&stored, req, None);
         if !may_stay {
-            self.store.finalize(flight.key(), &stored.content, (false, None));
+            self.store.discard(&stored);
         }
-        let mut response = respond(&stored, req, None)?;
+        let mut response = response?;
         response.headers_mut().extend(own);
         Some((response, is_stored))
     }
+}
 
-    /// Spawns a task that receives the body, then commits or removes the stored response.
-    pub(super) fn fill(
-        &self,
-        key: Arc<str>,
-        content: Arc<SharedBody>,
-        (body, is_for_disk): (Body, bool),
-    ) {
-        let store = self.store.clone();
-        let largest = self.options.largest;
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "the task ends with the body or its last reader"
-        )]
-        aether_task::spawn(async move {
-            let gone = || store.finalize(&key, &content, (false, None));
-            let is_whole = pump(body, &content, (largest, gone)).await;
-            let name = match store.disk().filter(|_| is_whole && is_for_disk) {
-                Some(disk) => disk.hold(content.clone()).await,
-                None => None,
-            };
-            store.finalize(&key, &content, (is_whole, name));
-        });
-    }
+/// Whether a response says that it may be shared: for a lifetime that it states, or else as a
+/// public one that is revalidated each time.
+fn is_shared_on_purpose(fields: &HeaderMap, control: &Control, policy: &Policy) -> bool {
+    if policy.is_of_use() { storing::has_lifetime(fields, control) } else { control.public }
 }
 
 /// Whether a response is a sequence of events, whose beginning is of no use to a later client.
@@ -337,68 +368,4 @@ fn take_private(fields: &mut HeaderMap, control: &Control) -> Vec<(HeaderName, H
         }
     }
     own
-}
-
-/// Records how to handle later requests for a URL whose response wasn't stored.
-fn record_hint(
-    flight: &Flight,
-    req: &KeyedRequest,
-    (status, verdict): (StatusCode, &Verdict),
-    now: SystemTime,
-) {
-    // If the response is uncacheable only because of this request, other requests may still get a
-    // cacheable one.
-    let is_own = req.parts.method != Method::GET
-        || flight.is_solo() && req.audience > Audience::Strangers
-        || status == StatusCode::RANGE_NOT_SATISFIABLE;
-    match verdict.refusal {
-        None => flight.set_hint(Row::Partial(verdict.stored.audience)),
-        Some(_) if is_own || status.is_server_error() => {}
-        Some(_) => flight.set_hint(Row::Bypass(now + BYPASS_TTL)),
-    }
-}
-
-/// Reads a body until it ends or has no readers, and returns whether it is complete and may be
-/// retained. For an oversized or stalled body, calls `gone` before discarding any bytes.
-async fn pump(
-    mut body: Body,
-    content: &Arc<SharedBody>,
-    (largest, gone): (u64, impl Fn()),
-) -> bool {
-    let mut is_retained = true;
-    let mut silence = Duration::ZERO;
-    let release = |is_retained: &mut bool| {
-        if std::mem::take(is_retained) {
-            gone();
-            content.release();
-        }
-    };
-    let end = loop {
-        let Ok(next) = timeout(STALL_TIMEOUT, body.frame()).await else {
-            release(&mut is_retained);
-            silence += STALL_TIMEOUT;
-            if silence >= SILENCE_TIMEOUT || !content.has_readers() {
-                break Err(format!(
-                    "timed out: the origin sent no data for {} s",
-                    silence.as_secs()
-                )
-                .into());
-            }
-            continue;
-        };
-        silence = Duration::ZERO;
-        let bytes = match next.map(|frame| frame.map(Frame::into_data)) {
-            None => break Ok(()),
-            Some(Err(error)) => break Err(error),
-            Some(Ok(Err(_trailers))) => continue,
-            Some(Ok(Ok(bytes))) => bytes,
-        };
-        match content.push(bytes).await {
-            Ok(len) if len > largest => release(&mut is_retained),
-            Ok(_) => {}
-            Err(NoReaders) => return false,
-        }
-    };
-    content.end(end.as_ref().copied());
-    is_retained && end.is_ok()
 }

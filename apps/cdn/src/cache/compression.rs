@@ -13,11 +13,11 @@ use http_body_util::BodyExt as _;
 use tokio::sync::Semaphore;
 
 use self::encoder::{Coding, Encoded, encode};
-use super::{EdgeCache, derived::derived_key, request::KeyedRequest, response::Source};
+use super::{EdgeCache, derived::Made, request::KeyedRequest, response::Source};
 use crate::{
     body::{Body, Failure},
     rules::{
-        fields::members,
+        fields::{self, members},
         storing::Audience,
         vary::{preferences, vary_on_encoding},
     },
@@ -67,11 +67,11 @@ impl EdgeCache {
             Some(stored) => {
                 let make = |_| async {
                     let _permit = encoders.try_acquire()?;
-                    encode_stored(&stored, coding).await
+                    self.store.make_room().then_some(()).ok_or("the cache's memory is full")?;
+                    Ok(Made { body: encode_stored(&stored, coding).await?, backing: None })
                 };
-                let key = derived_key(req, &stored, coding.name());
-                let derived = self.derive(key, &stored, make).await.ok();
-                derived.and_then(|(derived, _)| derived.content.read(0, derived.len))
+                let derived = self.derive((&stored, coding.name()), 0, None, make).await;
+                derived.ok().map(|(body, _)| body)
             }
             None => encoders.clone().try_acquire_owned().ok().and_then(|permit| {
                 Some(Body::new(Encoded::new(response.body_mut(), coding).ok()?).guard(permit))
@@ -98,16 +98,8 @@ async fn encode_stored(stored: &Stored, coding: Coding) -> Result<Body, Failure>
 
 fn is_compressible(response: &Response<Body>) -> bool {
     let fields = response.headers();
-    let Some(kind) = fields.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()) else {
-        return false;
-    };
-    let kind = kind.split(';').next().unwrap_or_default().trim();
-    let gains = kind.starts_with("text/") && kind != "text/event-stream"
-        || ["json", "xml", "javascript", "/wasm", "/ttf", "/otf", "icon"]
-            .iter()
-            .any(|it| kind.ends_with(it));
     let is_kept = |directive: &[u8]| directive.eq_ignore_ascii_case(b"no-transform");
-    gains
+    fields::is_compressible(fields)
         && !matches!(response.status().as_u16(), 100..200 | 204..=206 | 304 | 416)
         && http_body::Body::size_hint(response.body()).upper().is_none_or(|len| len >= MIN_LEN)
         && !fields.contains_key(header::CONTENT_ENCODING)

@@ -1,77 +1,90 @@
 //! Rows derived from a stored response: its slices, and its compressed copies.
 //!
-//! The key of a derived row contains the response's generation after a `#`, which never occurs in a
-//! request URL. Derived rows therefore need no expiry of their own: once the response is replaced
-//! or purged, they are unreachable and eventually evicted.
+//! The key of a derived row contains the response's generation. Derived rows therefore need no
+//! expiry of their own: once the response is replaced, they are unreachable and eventually evicted.
 
-use std::{fmt::Display, sync::Arc};
+use std::{
+    fmt::Display,
+    sync::{Arc, Weak},
+};
 
 use http::HeaderMap;
 
-use super::{EdgeCache, request::KeyedRequest};
+use super::{EdgeCache, filling::Keeping};
 use crate::{
-    body::{Body, Failure, SharedBody},
+    body::{Backing, Body, Failure, SharedBody},
+    keys::{self, RowKeys},
+    purge::Tags,
     rules::vary::Selection,
-    store::{Flight, FlightId, FlightRole, Row, Stored},
+    store::{Flight, FlightId, FlightRole, Stored},
 };
 
-pub(super) fn derived_key(req: &KeyedRequest, parent: &Stored, name: impl Display) -> Arc<str> {
-    format!("{}#{:x}-{name}", req.key, parent.generation).into()
+/// The content of a new derived row.
+pub(super) struct Made {
+    pub(super) body: Body,
+    /// Where it is on this edge's disk already.
+    pub(super) backing: Option<Backing>,
 }
 
 impl EdgeCache {
-    /// Returns a derived row, and whether it already existed. Only one of several concurrent
-    /// callers runs `make`.
-    pub(super) async fn derive<F: Future<Output = Result<Body, Failure>>>(
+    /// Reads a derived row from `from` to `to` or its end, and tells whether it already existed.
+    /// Only one of several concurrent callers runs `make`.
+    pub(super) async fn derive<F: Future<Output = Result<Made, Failure>>>(
         &self,
-        key: Arc<str>,
-        parent: &Stored,
+        (parent, name): (&Stored, impl Display),
+        from: u64,
+        to: Option<u64>,
         make: impl FnOnce(Option<FlightId>) -> F,
-    ) -> Result<(Arc<Stored>, bool), Failure> {
+    ) -> Result<(Body, bool), Failure> {
+        let keys = RowKeys::of(&keys::derived(&parent.key, parent.generation, name));
         let mut has_waited = false;
         let flight = loop {
-            if let Some(Row::Stored(known, _)) = self.store.get(&key) {
-                return Ok((known[0].clone(), true));
+            let row = self.store.find(&keys).await;
+            let stored = row.as_ref().and_then(|row| row.responses().first());
+            if let Some(body) = stored.and_then(|it| it.content.read(from, to.or(it.len))) {
+                return Ok((body, true));
             }
-            match self.store.join_flight(&key, 0, None) {
+            match self.store.join_flight(&keys, 0, row.as_ref()) {
                 FlightRole::Leader(flight) => break flight,
+                _ if has_waited => break self.store.solo_flight(&keys.own),
                 FlightRole::Changed => {}
-                FlightRole::Follower(_) if has_waited => break self.store.solo_flight(&key),
-                FlightRole::Follower(follower) => {
-                    follower.outcome().await;
-                    has_waited = true;
-                }
+                FlightRole::Follower(follower) => drop(follower.outcome().await),
             }
+            has_waited = true;
         };
-        match flight.load().await.first() {
-            Some(stored) => Ok((stored.clone(), true)),
-            None => {
-                let body = Box::pin(make(flight.id())).await?;
-                Ok((self.store_derived(&flight, parent, body), false))
-            }
-        }
+        let made = Box::pin(make(flight.id())).await?;
+        Ok((self.store_derived(&flight, (parent, keys.own), made, (from, to)), false))
     }
 
+    /// Stores a derived row, and reads a range of it.
     pub(super) fn store_derived(
         &self,
         flight: &Flight,
-        parent: &Stored,
-        body: Body,
-    ) -> Arc<Stored> {
+        (parent, key): (&Stored, Arc<str>),
+        Made { body, backing }: Made,
+        (from, to): (u64, Option<u64>),
+    ) -> Body {
         let stored = Arc::new(Stored {
+            key,
             fields: HeaderMap::new(),
             selection: Selection::default(),
             spelling: None,
             base: None,
             slices: None,
-            content: SharedBody::new(true),
+            feed: Weak::new(),
+            content: SharedBody::new(),
             len: http_body::Body::size_hint(&body).exact(),
-            tags: parent.tags.clone(),
+            tags: Tags::default(),
             name: None,
             ..*parent
         });
+        let part = stored.content.read(from, to.or(stored.len));
+        let is_own = backing.is_some();
+        if let Some((backing, len)) = backing.zip(stored.len) {
+            stored.content.back_with(backing, len);
+        }
         let is_stored = flight.store(stored.clone());
-        self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored));
-        stored
+        self.fill(flight, stored, body, Keeping::of(is_stored, is_own));
+        part.expect("no part of the body has been consumed yet")
     }
 }

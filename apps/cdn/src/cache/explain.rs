@@ -1,6 +1,7 @@
 //! Explanations for operators: what is cached for a URL, or why it isn't cached.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
     num::NonZeroUsize,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -12,6 +13,7 @@ use lru::LruCache;
 use super::EdgeCache;
 use crate::{
     clock::clock,
+    embedding,
     rules::{
         control::Control,
         storing::{Audience, Uncacheable},
@@ -22,6 +24,8 @@ use crate::{
 /// Limits on recording why responses weren't cached: the number of URLs, and the length of each.
 const MAX_URLS: NonZeroUsize = NonZeroUsize::new(1024).expect("the constant is nonzero");
 const MAX_URL_LEN: usize = 2048;
+/// Maximum number of hosts whose responses for one address are explained.
+const MAX_HOSTS: usize = 16;
 
 /// The reason why a response wasn't stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -179,8 +183,10 @@ impl Variant {
         let line = |name: &&str| Some(format!("{name}: {}", fields.get(*name)?.to_str().ok()?));
         let left = stored.policy.left(clock());
         let mut because = names.iter().find_map(line).unwrap_or_else(|| "the default".to_owned());
-        if stored.partition != 0 {
-            because.push_str("; only for requests that meet a rule's conditions");
+        if ![0, embedding::PLAIN].contains(&stored.partition) {
+            because.push_str(
+                "; only for requests that meet a rule's conditions, or came the same way",
+            );
         }
         Self {
             status: stored.status.as_u16(),
@@ -199,9 +205,10 @@ impl EdgeCache {
     /// Explains what is cached for an address: a host and a path with its query, such as
     /// `example.org/a?b`.
     pub async fn explain(&self, address: &str) -> Explanation {
-        let key = crate::purge::normal_address(address).into();
-        let stored = self.store.solo_flight(&key).load().await;
-        let uncached = self.reasons.lock().peek(&key).copied();
+        let key = crate::purge::normal_address(address);
+        let mut stored = self.store.all_at(&key, MAX_HOSTS).await;
+        stored.sort_by_key(|stored| Reverse(stored.policy.born()));
+        let uncached = self.reasons.lock().peek(&*key).copied();
         Explanation { stored: stored.iter().map(|it| Variant::of(it)).collect(), uncached }
     }
 

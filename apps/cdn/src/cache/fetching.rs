@@ -8,7 +8,8 @@ use tokio::time::timeout;
 
 use super::{
     EdgeCache,
-    request::{KeyedRequest, origin_request, shared_request},
+    conditions::Evaluated,
+    request::{KeyedRequest, Lookup, origin_request, shared_request},
     response::{Answer, gateway_error, has_failed, serve_stale},
 };
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
         freshness::Times,
         status::{CacheStatus, Forwarded},
     },
-    store::{Flight, NO_FLIGHT, Row, Stored},
+    store::{Flight, NO_FLIGHT, Stored},
 };
 
 /// How long requests wait for the origin when a stale response is available as a fallback.
@@ -53,6 +54,9 @@ impl EdgeCache {
         let times = Times { asked, came: clock() };
         let status = answer.as_ref().ok().map(Response::status);
         let mut response = answer.unwrap_or_else(|error| gateway_error(&error));
+        if flight.is_solo() {
+            response.extensions_mut().insert(Evaluated);
+        }
         if has_failed(&response) && response.extensions().get::<OwnContent>().is_none() {
             response = self.share_failure(flight, req, response, times);
             let fallback = found.as_ref().and_then(|stored| serve_stale(stored, req, times.came));
@@ -93,7 +97,7 @@ impl EdgeCache {
         let admitted = self.admit(flight, req, response, times);
         // If a reload finds the page gone, the cached copy must not be served to the next visitor.
         if let Some(old) = found.filter(|_| !matches!(status.as_u16(), 416 | 429 | 500..)) {
-            self.store.finalize(flight.key(), &old.content, (false, None));
+            self.store.discard(&old);
         }
         admitted
     }
@@ -111,15 +115,17 @@ impl EdgeCache {
         if let Ok(answer) = timeout(STALE_TIMEOUT, &mut pending).await {
             return answer;
         }
-        if let Some(flight) = flight.without_waiters() {
+        if !flight.is_solo() {
+            let flight = flight.without_waiters();
             let cache = self.clone();
             let req = req.clone();
             let stale = stale.clone();
             #[expect(clippy::disallowed_methods, reason = "the task ends with the timeout")]
             aether_task::spawn(async move {
                 let Ok(Ok(response)) = timeout(LATE_TIMEOUT, pending).await else { return };
-                let Some(Row::Stored(known, _)) = cache.store.get(&req.key) else { return };
-                if !has_failed(&response) && known.iter().any(|other| Arc::ptr_eq(other, &stale)) {
+                let Some(row) = cache.store.get(&req.keys) else { return };
+                let is_current = row.responses().iter().any(|other| Arc::ptr_eq(other, &stale));
+                if is_current && !has_failed(&response) {
                     let times = Times { asked, came: clock() };
                     cache.accept(&flight, &req, Some(stale), response, times);
                 }
@@ -139,8 +145,11 @@ fn request_for(
     let Some(id) = flight.id() else {
         let mut request = origin_request(req, req.fields().clone(), Body::empty());
         // Asking other caches costs a round trip, which would be wasted on private pages.
-        if why == Forwarded::Missing && req.is_for_an_asset() {
-            request.extensions_mut().insert(req.lookup(NO_FLIGHT, None));
+        if why == Forwarded::Missing {
+            let is_last_resort = !req.is_for_an_asset();
+            request
+                .extensions_mut()
+                .insert(Lookup { is_last_resort, ..req.lookup(NO_FLIGHT, None) });
         }
         return request;
     };

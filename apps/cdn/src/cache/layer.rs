@@ -3,25 +3,41 @@
 use std::task::{Context, Poll};
 
 use http::{HeaderValue, Request, Response};
+use ipnet::IpNet;
 use tower_layer::Layer;
 use tower_service::Service;
 
 use super::EdgeCache;
 use crate::{
     body::{Body, Failure},
-    forwarding::sanitize,
-    origin::{Local, Origin, UnknownClient, Upgrade, wanted_upgrade},
+    embedding::Embedded,
+    forwarding::Forwarding,
+    origin::{Local, Origin, Upgrade, wanted_upgrade},
 };
 
 /// A layer that puts a cache in front of a service: see [`EdgeCache::layer`].
 #[derive(Clone, Debug)]
-pub struct CacheLayer(pub(crate) EdgeCache);
+pub struct CacheLayer {
+    pub(crate) cache: EdgeCache,
+    pub(crate) forwarding: Forwarding,
+}
+
+impl CacheLayer {
+    /// Trusts the `X-Forwarded-For`, `-Proto` and `-Host` headers from proxies in these networks,
+    /// as [`Server::trusted_proxies`](crate::Server::trusted_proxies) does.
+    #[must_use]
+    pub fn trusted_proxies(mut self, networks: impl IntoIterator<Item = IpNet>) -> Self {
+        self.forwarding.proxies.extend(networks);
+        self
+    }
+}
 
 impl<S> Layer<S> for CacheLayer {
     type Service = Cached<Local<S>>;
 
     fn layer(&self, service: S) -> Cached<Local<S>> {
-        Cached { cache: self.0.clone(), origin: Local(service), host: None }
+        let Self { cache, forwarding } = self.clone();
+        Cached { cache, origin: Local(service), host: None, forwarding }
     }
 }
 
@@ -30,8 +46,9 @@ impl<S> Layer<S> for CacheLayer {
 pub struct Cached<O> {
     pub(crate) cache: EdgeCache,
     pub(crate) origin: O,
-    /// If set, replaces the host of each client request.
+    /// If set, stands for the site in cache keys, in place of each request's host.
     pub(crate) host: Option<HeaderValue>,
+    pub(crate) forwarding: Forwarding,
 }
 
 impl<O, B> Service<Request<B>> for Cached<O>
@@ -49,15 +66,12 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let Self { cache, origin, host } = self.clone();
+        let Self { cache, origin, host, forwarding } = self.clone();
         let mut request = request.map(Body::new);
-        request.extensions_mut().insert(UnknownClient);
         if let Some(protocol) = wanted_upgrade(&request) {
             request.extensions_mut().insert(Upgrade(protocol));
         }
-        if let Some(host) = host {
-            request = sanitize(request, host);
-        }
+        Embedded::prepare(&mut request, &forwarding, host);
         Box::pin(async move { Ok(cache.answer(request, &origin).await) })
     }
 }

@@ -1,4 +1,5 @@
-//! Request handling: serve a stored response, wait for another request, or fetch from the origin.
+//! The road of a request: a response from memory or disk, from another request's fetch, or from its
+//! own. Then its preconditions are evaluated, and a sliced body is attached.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -6,6 +7,7 @@ use http::{Method, Response, StatusCode, header};
 
 use super::{
     EdgeCache,
+    conditions::{Evaluated, apply_conditions, is_other_version},
     handover::Handover,
     request::{KeyedRequest, origin_request},
     response::{
@@ -14,7 +16,7 @@ use super::{
     },
 };
 use crate::{
-    body::Body,
+    body::{Body, Feed},
     clock::clock,
     origin::Origin,
     purge::{Purge, Scope, normal_address},
@@ -43,10 +45,16 @@ impl EdgeCache {
         if !(req.is_plain_read() && http_body::Body::is_end_stream(&body)) {
             return Box::pin(self.write_through(req, body, origin)).await;
         }
-        if req.placement.is_bypassed {
-            return Box::pin(self.pass(req, body, origin, (Forwarded::Bypass, None))).await;
+        let pass = |why| Box::pin(self.pass(req, Body::empty(), origin, (why, None)));
+        let (mut response, mut outcome) = match req.placement.is_bypassed {
+            true => pass(Forwarded::Bypass).await,
+            false => self.look_up(req, origin).await,
+        };
+        // Only the origin knows whether the client's version is the older one.
+        if is_other_version(&response, req) && !req.placement.is_bypassed {
+            (response, outcome) = pass(Forwarded::Stale).await;
         }
-        let (mut response, outcome) = self.look_up(req, origin).await;
+        let mut response = apply_conditions(response, req);
         let sliced = response.extensions().get().and_then(|Source(stored, part)| {
             Some(((stored.clone(), stored.slices?), part.clone())).filter(|_| !part.is_empty())
         });
@@ -55,31 +63,33 @@ impl EdgeCache {
         match Box::pin(self.read_slices(head, part, req, origin)).await {
             Ok((body, is_hit)) => {
                 *response.body_mut() = body;
+                response.extensions_mut().remove::<Option<Arc<Feed>>>();
                 let status = Some(StatusCode::PARTIAL_CONTENT);
                 let miss = CacheStatus::Forwarded { why, status, is_stored: true };
-                (response, if is_hit { outcome } else { miss })
+                (response, if is_hit || !outcome.is_hit() { outcome } else { miss })
             }
-            Err(_) => Box::pin(self.pass(req, Body::empty(), origin, (why, None))).await,
+            Err(_) => {
+                let (response, outcome) = pass(why).await;
+                (apply_conditions(response, req), outcome)
+            }
         }
     }
 
     async fn look_up<O: Origin>(&self, req: &KeyedRequest, origin: &O) -> Answer {
         let mut waits = 0;
         let mut is_worth_waiting = true;
+        let mut changes = 0;
         loop {
+            let row = self.store.find(&req.keys).await;
             let now = clock();
-            let row = self.store.get(&req.key);
-            let found = match &row {
-                Some(Row::Stored(known, _)) => req.find(known),
-                _ => None,
-            };
+            let found = row.as_ref().and_then(|row| req.find(row.responses()));
             let why = match (&found, &row) {
                 (Some(stored), _) => match self.hit(req, stored, origin, (now, waits > 0)) {
                     Some(answer) => return answer,
                     None => Forwarded::Stale,
                 },
                 (None, Some(Row::Bypass(until))) if *until > now => Forwarded::Bypass,
-                (None, Some(Row::Stored(..))) => Forwarded::Varies,
+                (None, Some(Row::Stored(_))) => Forwarded::Varies,
                 (None, _) => Forwarded::Missing,
             };
             if Control::of(req.fields()).only_if_cached {
@@ -92,19 +102,24 @@ impl EdgeCache {
                 return Box::pin(self.pass(req, Body::empty(), origin, (why, found))).await;
             }
             let known = row.as_ref().map_or(Audience::Strangers, Row::audience);
+            let known = known.max(req.placement.shared_with.unwrap_or(known));
             let is_small = matches!(row, Some(Row::Partial(_)));
             // Don't collapse: each user may get a different response, at a different time.
             let flight = if why == Forwarded::Bypass || known < req.audience {
-                self.store.solo_flight(&req.key)
+                self.store.solo_flight(&req.keys.address)
             } else {
-                match self.store.join_flight(&req.key, req.variant(row.as_ref()), row.as_ref()) {
+                match self.store.join_flight(&req.keys, req.variant(row.as_ref()), row.as_ref()) {
                     FlightRole::Leader(flight) => flight,
-                    FlightRole::Changed => continue,
+                    FlightRole::Changed if changes < MAX_WAITS => {
+                        changes += 1;
+                        continue;
+                    }
+                    FlightRole::Changed => self.store.solo_flight(&req.keys.address),
                     // Wait again only if the URL has proved to be storable.
                     FlightRole::Follower(_)
                         if waits >= MAX_WAITS || !(is_worth_waiting || is_small) =>
                     {
-                        self.store.solo_flight(&req.key)
+                        self.store.solo_flight(&req.keys.address)
                     }
                     FlightRole::Follower(follower) => {
                         let outcome = follower.outcome().await;
@@ -133,13 +148,13 @@ impl EdgeCache {
         origin: &O,
     ) -> Handover<Answer> {
         let store = self.store.clone();
-        let key = req.key.clone();
+        let key = req.keys.address.clone();
         let id = flight.id();
         let cache = self.clone();
         let req = req.clone();
         let origin = origin.clone();
         Handover::new(
-            async move { cache.load_or_fetch(&flight, &req, known, is_small, &origin).await },
+            async move { cache.fetch_wanted(&flight, &req, known, is_small, &origin).await },
             move || id.is_some_and(|id| store.has_followers(&key, id)),
         )
     }
@@ -153,7 +168,8 @@ impl EdgeCache {
         (now, has_waited): (SystemTime, bool),
     ) -> Option<Answer> {
         // A reload that has already waited for the origin needs no further revalidation.
-        let state = if has_waited { stored.policy.state(now) } else { state_for(req, stored, now) };
+        let is_reload = !has_waited && reloads(req, stored, now);
+        let state = if is_reload { State::Stale } else { stored.policy.state(now) };
         if state != State::Fresh && stored.is_arriving(now) && !reloads(req, stored, now) {
             let joined = respond(stored, req, Some(now))?;
             return Some((joined, CacheStatus::Collapsed));
@@ -181,34 +197,22 @@ impl EdgeCache {
         if status != Some(StatusCode::SWITCHING_PROTOCOLS) {
             remove_hops(response.headers_mut());
         }
+        response.extensions_mut().insert(Evaluated);
         let fallback = found.filter(|_| has_failed(&response));
         let fallback = fallback.and_then(|stored| serve_stale(&stored, req, clock()));
         fallback.unwrap_or((response, outcome))
     }
 
-    /// Serves a miss from the disk, or else from the origin. `is_small` means that the whole body
-    /// is known to fit in one row.
-    async fn load_or_fetch<O: Origin>(
+    /// Fetches a response, or the client's part of it. `is_small` means that the whole body is known
+    /// to fit in one row.
+    async fn fetch_wanted<O: Origin>(
         &self,
         flight: &Flight,
         req: &KeyedRequest,
-        (mut why, mut found): (Forwarded, Option<Arc<Stored>>),
+        (why, found): (Forwarded, Option<Arc<Stored>>),
         is_small: bool,
         origin: &O,
     ) -> Answer {
-        if why == Forwarded::Missing {
-            found = req.find(&flight.load().await);
-            if let Some(stored) = &found {
-                let now = clock();
-                let is_fresh = state_for(req, stored, now) == State::Fresh;
-                if let Some(response) = is_fresh.then(|| respond(stored, req, Some(now))).flatten()
-                {
-                    let left = stored.policy.left(now);
-                    return (response, CacheStatus::Hit { left, is_stand_in: false });
-                }
-                why = Forwarded::Stale;
-            }
-        }
         // A body of unknown size may be a large video, so fetch only the requested range.
         let keeps_range = found.as_ref().map_or(!is_small, |stored| stored.slices.is_some());
         let (response, outcome) = self.fetch(flight, req, (why, found), keeps_range, origin).await;
@@ -221,9 +225,9 @@ impl EdgeCache {
     /// Revalidates a stale response in the background while it is being served.
     fn revalidate<O: Origin>(&self, req: &KeyedRequest, stored: &Arc<Stored>, origin: &O) {
         // Do nothing if a revalidation is already in flight.
-        let row = self.store.get(&req.key);
+        let row = self.store.get(&req.keys);
         let variant = req.variant(row.as_ref());
-        let FlightRole::Leader(flight) = self.store.join_flight(&req.key, variant, row.as_ref())
+        let FlightRole::Leader(flight) = self.store.join_flight(&req.keys, variant, row.as_ref())
         else {
             return;
         };
@@ -251,7 +255,7 @@ impl EdgeCache {
         if method.is_safe() || !(status.is_success() || status.is_redirection()) {
             return (response, outcome);
         }
-        let mut changed = vec![req.key.to_string()];
+        let mut changed = vec![req.keys.address.to_string()];
         for name in [header::LOCATION, header::CONTENT_LOCATION] {
             let location = response.headers().get(name).and_then(|location| location.to_str().ok());
             let address = location.and_then(|location| req.resolve(location));
@@ -264,13 +268,13 @@ impl EdgeCache {
         let location = response.headers().get(header::CONTENT_LOCATION);
         let is_of_itself =
             location.and_then(|location| location.to_str().ok()).is_some_and(|location| {
-                req.resolve(location).is_some_and(|location| normal(&location) == req.key[..])
+                req.resolve(location).is_some_and(|location| normal(&location) == *req.keys.address)
             });
         if is_of_itself
             && method == Method::POST
             && !req.placement.is_bypassed
             && let FlightRole::Leader(flight) =
-                self.store.join_flight(&req.key, req.variant(None), None)
+                self.store.join_flight(&req.keys, req.variant(None), None)
         {
             let times = Times { asked: started, came: clock() };
             let (response, is_stored) = self.admit(&flight, req, response, times);
@@ -279,11 +283,6 @@ impl EdgeCache {
         }
         (response, outcome)
     }
-}
-
-/// Returns a stored response's freshness for a request.
-fn state_for(req: &KeyedRequest, stored: &Stored, now: SystemTime) -> State {
-    if reloads(req, stored, now) { State::Stale } else { stored.policy.state(now) }
 }
 
 fn reloads(req: &KeyedRequest, stored: &Stored, now: SystemTime) -> bool {

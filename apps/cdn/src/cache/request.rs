@@ -12,9 +12,11 @@ use http::{HeaderMap, HeaderValue, Method, Request, header, request};
 
 use crate::{
     body::Body,
+    embedding::Embedded,
     forwarding::Visitor,
+    keys::RowKeys,
     loops::{self, LoopMark},
-    origin::{CacheKey, FileVersion, Placement, Storable, UnknownClient, Upgrade},
+    origin::{CacheKey, FileVersion, Placement, Storable, Upgrade},
     rules::{
         addresses::normal,
         conditions,
@@ -32,8 +34,8 @@ use crate::{
 #[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only edges ask other caches"))]
 pub(crate) struct Lookup {
     pub(crate) key: String,
-    pub(super) spelling: Option<String>,
-    pub(super) base: Option<String>,
+    pub(crate) spelling: Option<String>,
+    pub(crate) base: Option<String>,
     /// The in-flight fetch that will store the response.
     pub(crate) flight: FlightId,
     /// The byte range of a slice, if the head is already known.
@@ -45,6 +47,12 @@ pub(crate) struct Lookup {
     /// otherwise hand a stale response round for ever, each to those that wait for it.
     #[cfg_attr(feature = "mesh", serde(skip))]
     pub(crate) newer_than: Option<SystemTime>,
+    /// Whether other caches are worth asking only once the origin has failed.
+    #[cfg_attr(feature = "mesh", serde(skip))]
+    pub(crate) is_last_resort: bool,
+    /// Whether the origin has failed, so that an expired copy helps.
+    #[cfg_attr(feature = "mesh", serde(default))]
+    pub(crate) accepts_stale: bool,
 }
 
 #[cfg(feature = "mesh")]
@@ -61,10 +69,10 @@ impl Lookup {
 #[derive(Clone)]
 pub(super) struct KeyedRequest {
     pub(super) parts: request::Parts,
-    pub(super) key: Arc<str>,
+    pub(super) keys: RowKeys,
     /// The path as the client sent it, if that differs from the cache key.
     pub(super) spelling: Option<Arc<str>>,
-    /// The scheme and host forwarded to the origin, if the request was received by a server.
+    /// The scheme and host forwarded to the origin, if the request has a visitor.
     pub(super) base: Option<Arc<str>>,
     pub(super) audience: Audience,
     pub(super) placement: Placement,
@@ -80,8 +88,8 @@ impl KeyedRequest {
             Some(authority) => Some(authority.as_str()),
             None => parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()),
         };
-        // A `/` or `#` in the host would let two URLs have the same cache key.
-        let Some(host) = host.filter(|host| !host.contains(['/', '#'])) else {
+        // These characters in the host would let two URLs have the same cache key.
+        let Some(host) = host.filter(|host| !host.contains(['/', '#', ' '])) else {
             return Err(Box::new(parts));
         };
         let path = match parts.extensions.get() {
@@ -90,19 +98,30 @@ impl KeyedRequest {
         };
         let form = normal(path);
         let spelling = (form != path).then(|| path.into());
-        let key = format!("{}{form}", host.to_ascii_lowercase()).into();
+        let address = [&host.to_ascii_lowercase(), &*form].concat().into();
         let takes_trailers = members(&parts.headers, &header::TE).any(|it| it == b"trailers");
         remove_hops(&mut parts.headers);
         let base = parts.extensions.get().map(Visitor::base);
         let audience = Audience::asking(&parts.headers);
-        let placement = parts.extensions.remove().unwrap_or_default();
-        Ok(Self { parts, key, spelling, base, audience, placement, cache_id: None, takes_trailers })
+        let mut placement: Placement = parts.extensions.remove().unwrap_or_default();
+        placement.partition ^= parts.extensions.get().map_or(0, Embedded::partition);
+        let keys = RowKeys::new(address, base.as_deref());
+        Ok(Self {
+            parts,
+            keys,
+            spelling,
+            base,
+            audience,
+            placement,
+            cache_id: None,
+            takes_trailers,
+        })
     }
 
     /// Returns the mark of this cache and this host. One cache may serve a chain of hosts.
     pub(super) fn loop_mark(&self) -> Option<LoopMark> {
         let mut hasher = DefaultHasher::new();
-        (self.cache_id?, self.key.split('/').next()).hash(&mut hasher);
+        (self.cache_id?, self.keys.address.split('/').next()).hash(&mut hasher);
         Some(LoopMark(hasher.finish()))
     }
 
@@ -112,7 +131,7 @@ impl KeyedRequest {
         let mut hasher = DefaultHasher::new();
         (&self.base, &self.spelling, self.placement.partition).hash(&mut hasher);
         loops::marks(self.fields()).for_each(|mark| mark.hash(&mut hasher));
-        if let Some(Row::Stored(known, _)) = row {
+        if let Some(Row::Stored(known)) = row {
             let selection = match self.find(known) {
                 Some(found) => Some(found.selection.clone()),
                 None => {
@@ -128,13 +147,13 @@ impl KeyedRequest {
     #[cfg(feature = "mesh")]
     pub(super) fn of_lookup(parts: request::Parts, lookup: &Lookup) -> Self {
         Self {
-            key: lookup.key[..].into(),
+            keys: RowKeys::new(lookup.key[..].into(), lookup.base.as_deref()),
             spelling: lookup.spelling.as_deref().map(Into::into),
             base: lookup.base.as_deref().map(Into::into),
             audience: Audience::asking(&parts.headers),
             placement: Placement {
                 partition: lookup.partition.unwrap_or_default(),
-                is_bypassed: false,
+                ..Placement::default()
             },
             cache_id: None,
             takes_trailers: false,
@@ -147,13 +166,15 @@ impl KeyedRequest {
             [&self.spelling, &self.base].map(|text| text.as_deref().map(Into::into));
         let partition = Some(self.placement.partition);
         Lookup {
-            key: self.key.to_string(),
+            key: self.keys.address.to_string(),
             spelling,
             base,
             flight,
             slice,
             partition,
             newer_than: None,
+            is_last_resort: false,
+            accepts_stale: false,
         }
     }
 
@@ -164,9 +185,10 @@ impl KeyedRequest {
         kind.is_some_and(|kind| assets.iter().any(|asset| kind == asset))
     }
 
-    /// Whether the client can be distinguished from others, or is the only client.
-    pub(super) fn is_client_known(&self) -> bool {
-        self.client().is_some() || self.parts.extensions.get::<UnknownClient>().is_none()
+    /// Whether the request has come through a layer. An application may know its users by anything,
+    /// so its responses are then shared only on its word.
+    pub(super) fn is_embedded(&self) -> bool {
+        self.parts.extensions.get::<Embedded>().is_some()
     }
 
     fn visitor(&self) -> Option<&Visitor> {
@@ -177,12 +199,9 @@ impl KeyedRequest {
         self.visitor()?.address()
     }
 
-    /// Whether a stored response could answer this request. Only the origin can evaluate `If-Match`
-    /// and `If-Unmodified-Since`, which are used to resume downloads (RFC 9111, section 4.3.2).
+    /// Whether a stored response could answer this request.
     pub(super) fn is_plain_read(&self) -> bool {
         matches!(self.parts.method, Method::GET | Method::HEAD)
-            && !self.fields().contains_key(header::IF_MATCH)
-            && !self.fields().contains_key(header::IF_UNMODIFIED_SINCE)
             && self.parts.extensions.get::<Upgrade>().is_none()
     }
 
@@ -196,7 +215,7 @@ impl KeyedRequest {
             it.audience >= self.audience
                 && it.partition == self.placement.partition
                 && (it.spelling.is_none() || it.spelling == self.spelling)
-                && (it.base.is_none() || it.base == self.base)
+                && it.is_for(self.base.as_deref())
                 && it.selection.fits(self.fields(), &it.fields)
         };
         stored.iter().find(fits).cloned()
@@ -204,7 +223,7 @@ impl KeyedRequest {
 
     /// Resolves a URI reference to a cache key. Returns `None` if it points to another host.
     pub(super) fn resolve(&self, reference: &str) -> Option<String> {
-        let (host, path) = self.key.split_at(self.key.find('/')?);
+        let (host, path) = self.keys.address.split_at(self.keys.address.find('/')?);
         let full = reference.split_once("://").map(|(_, rest)| rest);
         if let Some(rest) = full.or_else(|| reference.strip_prefix("//")) {
             let other = rest.split(['/', '?', '#']).next()?;
@@ -276,7 +295,7 @@ pub(super) fn origin_request(
     if req.takes_trailers {
         fields.insert(header::TE, HeaderValue::from_static("trailers"));
     }
-    if let Some(visitor) = req.visitor() {
+    if let Some(visitor) = req.visitor().filter(|_| !req.is_embedded()) {
         visitor.describe(&mut fields);
     }
     if let Some(upgrade) = req.parts.extensions.get::<Upgrade>() {

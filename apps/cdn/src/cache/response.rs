@@ -10,7 +10,7 @@ use crate::{
     body::{Body, Failure},
     origin::TimedOut,
     rules::{
-        conditions, ranges,
+        ranges,
         status::{CACHE_STATUS, CacheStatus},
     },
     store::{FlightOutcome, OriginFailure, Stored},
@@ -26,7 +26,7 @@ pub(super) type Answer = (Response<Body>, CacheStatus);
 pub(super) struct Source(pub(super) Arc<Stored>, pub(super) Range<u64>);
 
 /// Whether the status indicates an origin failure (RFC 5861, section 4).
-pub(super) fn has_failed(response: &Response<Body>) -> bool {
+pub(crate) fn has_failed(response: &Response<Body>) -> bool {
     matches!(response.status().as_u16(), 500 | 502..=504)
 }
 
@@ -59,7 +59,7 @@ pub(super) fn serve_collapsed(
 pub(super) fn serve_failure(failure: &OriginFailure, req: &KeyedRequest) -> Response<Body> {
     // A page about an outage is for everybody. One about a crash often describes the request.
     let is_crash = failure.status == StatusCode::INTERNAL_SERVER_ERROR;
-    let may_see = !is_crash || req.is_client_known() && failure.client == req.client();
+    let may_see = !is_crash || failure.client == req.client();
     let page = req.find(failure.page.as_slice()).filter(|_| may_see);
     page.and_then(|page| respond(&page, req, None)).unwrap_or_else(|| {
         let mut response = text_response(failure.status, "request to the origin failed");
@@ -94,11 +94,6 @@ pub(super) fn respond(
         fields.insert(header::AGE, stored.policy.age(now).as_secs().into());
     }
     let is_ok = stored.status == StatusCode::OK;
-    if is_ok && conditions::is_unchanged(req.fields(), fields) {
-        conditions::unchanged(fields);
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-        return Some(response);
-    }
     if req.parts.method == Method::HEAD {
         return Some(response);
     }
@@ -116,18 +111,6 @@ pub(super) fn respond(
         response.extensions_mut().insert(Source(stored.clone(), part));
     }
     Some(response)
-}
-
-/// Evaluates the client's preconditions against a response that isn't stored. They weren't
-/// forwarded to the origin.
-pub(super) fn apply_conditions(mut response: Response<Body>, req: &KeyedRequest) -> Response<Body> {
-    let is_ok = response.status() == StatusCode::OK;
-    if is_ok && conditions::is_unchanged(req.fields(), response.headers()) {
-        conditions::unchanged(response.headers_mut());
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-        *response.body_mut() = Body::empty();
-    }
-    response
 }
 
 /// Applies the client's `Range` to a response of known length that isn't stored. The range wasn't

@@ -8,13 +8,15 @@ use http::{Response, StatusCode, header, request::Parts};
 use super::{
     EdgeCache,
     admission::BYPASS_TTL,
-    derived::derived_key,
+    conditions::apply_conditions,
+    derived::Made,
     request::{KeyedRequest, Lookup},
     response::{respond, serve_failure, with_cache_status},
 };
 use crate::{
     body::Body,
     clock::clock,
+    keys::{self, RowKeys},
     origin::Born,
     rules::{
         freshness::{State, is_reload},
@@ -48,9 +50,12 @@ impl EdgeCache {
             let offered = self.offer_slice(&req, slice, lookup.flight).await;
             return offered.map_or(Offer::Other, Offer::Copy);
         }
+        if lookup.accepts_stale {
+            return self.offer_stale(&mut req).await.unwrap_or(Offer::Other);
+        }
         let asked = clock();
         // Subscribe to the fetch before reading the store, so that its completion can't be missed.
-        let follower = self.store.follow(&req.key, lookup.flight);
+        let follower = self.store.follow(&req.keys.address, lookup.flight);
         let offer = self.offer_stored(&mut req, false).await;
         let Some(follower) = follower.filter(|_| matches!(offer, Offer::Stale | Offer::Other))
         else {
@@ -72,22 +77,32 @@ impl EdgeCache {
     }
 
     async fn offer_stored(&self, req: &mut KeyedRequest, has_waited: bool) -> Offer {
-        if matches!(self.store.get(&req.key), Some(Row::Bypass(until)) if until > clock()) {
+        let row = self.store.find(&req.keys).await;
+        let now = clock();
+        if matches!(row, Some(Row::Bypass(until)) if until > now) {
             return Offer::Uncacheable;
         }
-        let known = self.store.solo_flight(&req.key).load().await;
-        let now = clock();
+        let known = row.as_ref().map_or(&[][..], Row::responses);
         let is_fresh = |stored: &Arc<Stored>| {
             stored.policy.state(now) == State::Fresh || stored.is_arriving(now)
         };
-        let Some(stored) = req.find(&known) else {
-            return if known.iter().any(is_fresh) { Offer::Other } else { Offer::Stale };
+        let Some(stored) = req.find(known) else {
+            // Claims don't tell hosts apart while an edge of an earlier release is there.
+            let has_others = known.iter().any(is_fresh) || known.is_empty() && !has_waited;
+            return if has_others { Offer::Other } else { Offer::Stale };
         };
         let is_reload = is_reload(req.fields(), &stored.fields, stored.policy.age(now));
         if !is_fresh(&stored) || is_reload && !has_waited {
             return Offer::Stale;
         }
         offer_copy(req, &stored, now)
+    }
+
+    /// Returns a response that may stand in for a failing origin.
+    async fn offer_stale(&self, req: &mut KeyedRequest) -> Option<Offer> {
+        let stored = req.find(self.store.find(&req.keys).await?.responses())?;
+        let now = clock();
+        (stored.is_complete() && stored.may_serve_stale(now)).then(|| offer_copy(req, &stored, now))
     }
 
     /// Returns a slice of any version of the file. The requesting cache checks the version.
@@ -97,26 +112,33 @@ impl EdgeCache {
         slice: &Range<u64>,
         flight: FlightId,
     ) -> Option<Response<Body>> {
-        let head = req.find(&self.store.solo_flight(&req.key).load().await)?;
+        let head = req.find(self.store.find(&req.keys).await?.responses())?;
         let mut response = respond(&head, req, Some(clock()))?;
         let Some(slices) = head.slices else { return Some(response) };
         let number = slice.start / slices.each;
         (slice.start < slices.total && slices.range(number) == *slice).then_some(())?;
-        let key = derived_key(req, &head, number);
+        let key = keys::derived(&head.key, head.generation, number);
         if let Some(follower) = self.store.follow(&key, flight) {
             follower.outcome().await;
         }
-        let found = self.store.solo_flight(&key).load().await;
-        *response.body_mut() = found.first()?.content.read(0, Some(slice.end - slice.start))?;
+        let end = Some(slice.end - slice.start);
+        *response.body_mut() = match self.store.find(&RowKeys::of(&key)).await {
+            Some(row) => row.responses().first()?.content.read(0, end)?,
+            // The other cache's client may be ahead of this one's.
+            None => {
+                let made = Made { body: head.feed.upgrade()?.take(slice.clone())?, backing: None };
+                self.store_derived(&self.store.solo_flight(&key), (&head, key), made, (0, end))
+            }
+        };
         Some(response)
     }
 
     /// Makes the requests that are waiting for a lookup go directly to the origin, because another
     /// cache found the URL uncacheable.
     pub(crate) fn bypass(&self, lookup: &Lookup) {
-        let key = lookup.key[..].into();
-        self.store.set_hint(&key, Row::Bypass(clock() + BYPASS_TTL));
-        self.store.dismiss(&key, lookup.flight);
+        let keys = RowKeys::new(lookup.key[..].into(), lookup.base.as_deref());
+        self.store.set_hint(&keys.own, Row::Bypass(clock() + BYPASS_TTL));
+        self.store.dismiss(&keys.address, lookup.flight);
     }
 }
 
@@ -126,7 +148,7 @@ fn offer_copy(req: &mut KeyedRequest, stored: &Arc<Stored>, now: SystemTime) -> 
     }
     let Some(response) = respond(stored, req, Some(now)) else { return Offer::Stale };
     let hit = CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: false };
-    let mut response = with_cache_status(response, hit, None);
+    let mut response = with_cache_status(apply_conditions(response, req), hit, None);
     response.extensions_mut().insert(Born(stored.policy.born()));
     match stored.slices.filter(|_| response.status() == StatusCode::OK) {
         Some(slices) => Offer::Head(response, slices.total),

@@ -1,9 +1,11 @@
-//! The large bodies on disk. Each is deleted when no row references it any more.
+//! The large bodies on disk. Each is deleted when no row references it and nobody reads it.
 
 use std::{
     collections::BTreeMap,
+    io::Write as _,
+    ops::Range,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -12,24 +14,50 @@ use aether_core::BlobId;
 use aether_mesh::{BlobStore, blobs::BlobStatus};
 use aether_task::{Spawn as _, spawn_blocking};
 use bytes::Bytes;
-use tokio::runtime::Handle;
+use futures::stream;
+use http_body::Frame;
+use tokio::{runtime::Handle, sync::Semaphore};
 
-use crate::body::Failure;
+use crate::{
+    body::{Backing, Body, CHUNK, Failure},
+    memory::Buffers,
+};
+
+/// Maximum concurrent reads, and maximum concurrent writes. Each takes a thread.
+const MAX_THREADS: usize = 16;
 
 pub(super) struct Bodies {
     /// The cache's own blob store. Without one, large bodies stay in memory.
     own: Option<BlobStore>,
     /// The node's blob store, where earlier releases kept the bodies.
     earlier: Option<BlobStore>,
-    /// The number of rows that reference each body.
+    /// The number of rows and readers of each body.
     uses: Mutex<BTreeMap<BlobId, usize>>,
     /// Whether the last attempt to add a body failed.
     has_failed: AtomicBool,
+    pub(super) buffers: Buffers,
+    reads: Semaphore,
+    writes: Semaphore,
+}
+
+/// Keeps a body from being deleted.
+struct InUse(Arc<Bodies>, BlobId);
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        self.0.release(vec![self.1]);
+    }
 }
 
 impl Bodies {
-    pub(super) fn new(own: Option<BlobStore>, earlier: Option<BlobStore>) -> Self {
-        Self { own, earlier, uses: Mutex::default(), has_failed: AtomicBool::default() }
+    pub(super) fn new(
+        own: Option<BlobStore>,
+        earlier: Option<BlobStore>,
+        buffers: Buffers,
+    ) -> Self {
+        let [reads, writes] = [MAX_THREADS; 2].map(Semaphore::new);
+        let (uses, has_failed) = Default::default();
+        Self { own, earlier, uses, has_failed, buffers, reads, writes }
     }
 
     fn uses(&self) -> MutexGuard<'_, BTreeMap<BlobId, usize>> {
@@ -45,9 +73,16 @@ impl Bodies {
         self.store_of(id).is_some()
     }
 
-    pub(super) async fn add(&self, bytes: Bytes) -> Option<BlobId> {
+    /// Writes a body, which the caller must [release](Self::release).
+    pub(super) async fn add(&self, chunks: Vec<Bytes>) -> Option<BlobId> {
         let store = self.own.clone()?;
-        let added = spawn_blocking(move || store.add_bytes(&bytes)).await.ok()?;
+        let _thread = self.writes.acquire().await.ok()?;
+        let write = move || {
+            let mut blob = store.create()?;
+            chunks.iter().try_for_each(|chunk| blob.write_all(chunk))?;
+            Ok::<_, Failure>(blob.finish()?.add()?)
+        };
+        let added = spawn_blocking(write).await.ok()?;
         match (&added, self.has_failed.swap(added.is_err(), Ordering::Relaxed)) {
             (Err(error), false) => {
                 tracing::warn!(
@@ -60,21 +95,40 @@ impl Bodies {
             }
             _ => {}
         }
-        added.ok().map(|added| added.id())
+        let id = added.ok()?.id();
+        self.acquire(&[id]);
+        Some(id)
     }
 
-    /// Reads a body, and verifies it.
-    pub(super) async fn read(&self, id: BlobId) -> Result<Bytes, Failure> {
+    /// Reads and verifies a part of a body.
+    pub(super) async fn read(&self, id: BlobId, part: Range<u64>) -> Result<Vec<Bytes>, Failure> {
         let store = self.store_of(&id).ok_or("the cached body was evicted")?.clone();
-        let read = move || {
-            let mut reader = store.reader(&id)?;
-            let mut body = Vec::with_capacity(usize::try_from(reader.size())?);
-            while let bytes @ [_, ..] = reader.next_bytes()? {
-                body.extend_from_slice(bytes);
+        let _thread = self.reads.acquire().await?;
+        let buffers = self.buffers.clone();
+        let read = move |at: u64| {
+            let mut buffer = vec![0; CHUNK.min(part.end - at) as usize];
+            match store.read_at(&id, at, &mut buffer)? == buffer.len() {
+                true => Ok(buffers.adopt(buffer)),
+                false => Err("the cached body is too short".into()),
             }
-            Ok(body.into())
         };
-        spawn_blocking(read).await?
+        spawn_blocking(move || part.step_by(CHUNK as usize).map(read).collect()).await?
+    }
+
+    /// Returns the means to stream a body for as long as it is on disk.
+    pub(super) fn backing(self: &Arc<Self>, id: BlobId) -> Backing {
+        let bodies = Arc::clone(self);
+        Arc::new(move |part| {
+            *bodies.uses().get_mut(&id)? += 1;
+            let in_use = InUse(Arc::clone(&bodies), id);
+            let end = part.end;
+            let frames = stream::try_unfold((in_use, part.start), move |(in_use, at)| async move {
+                let next = end.min((at / CHUNK + 1) * CHUNK);
+                let chunk = in_use.0.read(id, at..next).await?.pop();
+                Ok(chunk.map(|chunk| (Frame::data(chunk), (in_use, next))))
+            });
+            Some(Body::sized(frames, end - part.start))
+        })
     }
 
     /// Increments the reference count of each body.
@@ -97,7 +151,7 @@ impl Bodies {
     }
 
     /// Deletes the given bodies unless a row references them. Doesn't wait for the disk.
-    pub(super) fn delete_unused(&self, mut ids: Vec<BlobId>) {
+    fn delete_unused(&self, mut ids: Vec<BlobId>) {
         let mut uses = self.uses();
         ids.retain(|id| uses.get(id).is_none_or(|count| *count == 0));
         ids.iter().for_each(|id| _ = uses.remove(id));

@@ -1,7 +1,8 @@
 //! The form in which responses are kept on disk.
 
+use std::sync::{Arc, Weak};
+
 use aether_core::BlobId;
-use bytes::Bytes;
 use ciborium::Value;
 use http::{HeaderName, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -10,11 +11,14 @@ use super::{MAX_INLINE, bodies::Bodies};
 use crate::{
     body::{Failure, SharedBody},
     clock::generation,
-    earlier,
+    earlier, purge,
     rules::{control::CDN_CONTROL, freshness::Policy, storing::Audience},
-    store::{Slices, Stored},
+    store::{Slices, Stored, compact},
     wire::{decode_fields, encode_fields},
 };
+
+/// The size up to which a body is brought back into memory. Larger ones are streamed from disk.
+const MAX_LOADED: u64 = 1 << 20;
 
 /// The on-disk form of a response.
 #[derive(Serialize, Deserialize)]
@@ -37,7 +41,11 @@ pub(super) struct Record {
     #[serde(default)]
     partition: Option<u64>,
     policy: Policy,
-    pub(super) tags: Vec<String>,
+    tags: Vec<String>,
+    /// In a row's first record, a random number for each write. The store may still return the row
+    /// that a queued write replaces.
+    #[serde(default)]
+    pub(super) stamp: u64,
     len: u64,
     body: RecordBody,
 }
@@ -48,6 +56,36 @@ enum RecordBody {
     Blob(String),
 }
 
+impl RecordBody {
+    /// Returns the body of `len` bytes, and its name if it is stored separately.
+    async fn read(
+        self,
+        len: u64,
+        bodies: &Arc<Bodies>,
+        has_room: bool,
+    ) -> Result<(Arc<SharedBody>, Option<Arc<str>>), Failure> {
+        let name = match self {
+            Self::Here(Value::Bytes(mut bytes)) => {
+                bytes.shrink_to_fit();
+                return Ok((SharedBody::from_chunks([bodies.buffers.adopt(bytes)]), None));
+            }
+            Self::Here(_) => return Err("malformed stored body: expected a byte string".into()),
+            Self::Blob(name) => name,
+        };
+        let id = name.parse()?;
+        let content = if has_room && len <= MAX_LOADED {
+            let content = SharedBody::from_chunks(bodies.read(id, 0..len).await?);
+            content.back_with(bodies.backing(id), len);
+            content
+        } else if bodies.has(&id) {
+            SharedBody::on_disk(bodies.backing(id), len)
+        } else {
+            return Err("the cached body was evicted".into());
+        };
+        Ok((content, Some(name.into())))
+    }
+}
+
 impl Record {
     /// Returns `None` if the body can't be persisted.
     pub(super) fn from_stored(stored: &Stored) -> Option<Self> {
@@ -55,7 +93,7 @@ impl Record {
         let name = stored.name.as_deref();
         let body = match name {
             Some(name) => RecordBody::Blob(name.to_owned()),
-            None if len <= MAX_INLINE => RecordBody::Here(Value::Bytes(stored.content.whole()?)),
+            None if len <= MAX_INLINE => RecordBody::Here(stored.content.chunks()?.concat().into()),
             None => return None,
         };
         let selection = stored.selection.iter();
@@ -72,7 +110,8 @@ impl Record {
             audience: Some(stored.audience),
             partition: Some(stored.partition),
             policy: stored.policy,
-            tags: stored.tags.to_vec(),
+            tags: stored.tags.iter().map(str::to_owned).collect(),
+            stamp: 0,
             len,
             body,
         })
@@ -84,8 +123,23 @@ impl Record {
         Some((name.parse().ok()?, self.len))
     }
 
-    pub(super) async fn read(self, bodies: &Bodies) -> Result<Stored, Failure> {
-        let fields = decode_fields(self.fields)?;
+    /// Returns the tags. Earlier releases listed only the first 256 of those in the headers.
+    pub(super) fn into_tags(mut self) -> Vec<String> {
+        if self.tags.len() == 256
+            && let Ok(fields) = decode_fields(self.fields)
+        {
+            self.tags.extend(purge::tags(&fields).iter().map(str::to_owned));
+        }
+        self.tags
+    }
+
+    pub(super) async fn read(
+        self,
+        key: &Arc<str>,
+        bodies: &Arc<Bodies>,
+        has_room: bool,
+    ) -> Result<Stored, Failure> {
+        let fields = compact(&decode_fields(self.fields)?);
         if self.partition.is_none() && fields.contains_key(CDN_CONTROL) {
             return Err(
                 "the response was cached by an earlier release's rule and may be private".into()
@@ -96,13 +150,7 @@ impl Record {
             None => earlier::disk::audience(&fields, &self.policy)
                 .ok_or("the response was cached by an earlier release and may be private")?,
         };
-        let (bytes, name) = match self.body {
-            RecordBody::Here(Value::Bytes(bytes)) => (Bytes::from(bytes), None),
-            RecordBody::Here(_) => {
-                return Err("malformed stored body: expected a byte string".into());
-            }
-            RecordBody::Blob(name) => (bodies.read(name.parse()?).await?, Some(name.into())),
-        };
+        let (content, name) = self.body.read(self.len, bodies, has_room).await?;
         let mut selection = Vec::new();
         for (name, value) in self.selection {
             let Value::Bytes(value) = value else {
@@ -110,7 +158,10 @@ impl Record {
             };
             selection.push((HeaderName::try_from(name)?, value));
         }
+        let tags =
+            purge::tags(&fields).iter().chain(self.tags.iter().map(String::as_str)).collect();
         Ok(Stored {
+            key: Arc::clone(key),
             status: StatusCode::from_u16(self.status)?,
             fields,
             selection: selection.into_iter().collect(),
@@ -122,9 +173,10 @@ impl Record {
             slices: self.slices,
             audience,
             policy: self.policy,
-            content: SharedBody::from_bytes(bytes),
+            feed: Weak::new(),
+            content,
             len: Some(self.len),
-            tags: self.tags.into(),
+            tags,
             name,
         })
     }

@@ -2,12 +2,12 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use aether_crdt::{LookupError, WriteError};
+use aether_crdt::{LookupError, OpenError, StartError, WriteError};
 use aether_mesh::{Closed, ServeError, blobs::AddError};
 use aether_store::{KeyspaceError, ReadError};
 
 use super::settings::MAX_PAGE;
-use crate::origin::UpstreamError;
+use crate::{disk::DiskError, origin::UpstreamError};
 
 /// An error serving or configuring a site.
 #[derive(Debug, thiserror::Error)]
@@ -141,6 +141,15 @@ pub enum EdgeError {
         /// What is wrong, and what is expected.
         reason: String,
     },
+    /// The node's spaces can't be opened.
+    #[error("failed to open the node's spaces: if the program has them open, pass them to `Embed`")]
+    Spaces(#[from] StartError),
+    /// The site's space can't be opened, created or joined.
+    #[error("failed to open the site")]
+    Site(#[from] OpenError),
+    /// The cache on disk can't be opened.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
     /// The node has stopped.
     #[error("the node has stopped")]
     Closed(#[from] Closed),

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::PoisonError,
+    sync::{PoisonError, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -38,6 +38,7 @@ impl State {
             self.condition.has_caught_up = true;
             self.condition.awaits_settings = false;
         }
+        self.roster.note_digest(peer, digest);
         self.roster.expect(now, peer, latest, |change| !is_same && lacks(&self.purged, change));
     }
 
@@ -54,7 +55,31 @@ fn lacks(applied: &BTreeMap<String, AppliedPurge>, (row, at): &Change) -> bool {
     applied.get(row).is_none_or(|purge| purge.at < *at)
 }
 
+/// Exists for as long as an edge receives the site's purges. Afterwards its cache is bypassed.
+pub(super) struct Hearing(pub(super) Edge);
+
+impl Drop for Hearing {
+    fn drop(&mut self) {
+        self.0.inner.is_stopped.store(true, Ordering::Relaxed);
+    }
+}
+
 impl Edge {
+    /// Whether a request must not get a stored response, because that may have been purged. Servers
+    /// keep their cache while they are behind, since DNS and health checks take their visitors away.
+    pub(super) fn misses_purges(&self, is_embedded: bool) -> bool {
+        if self.inner.is_stopped.load(Ordering::Relaxed) {
+            self.inner.warnings.stopped.call_once(|| {
+                tracing::warn!(
+                    "this edge has stopped and hears no purges, so it serves without its cache: \
+                     keep its guard and its node, or open it with `Edge::embed`"
+                );
+            });
+            return true;
+        }
+        is_embedded && self.inner.is_behind.load(Ordering::Relaxed)
+    }
+
     /// Notes that the site exists already, so that an empty space means "not heard yet".
     pub(crate) fn expect_settings(&self) {
         let mut state = self.state();
@@ -72,7 +97,7 @@ impl Edge {
 
     /// Applies the changes of the site's space as they come, until the node stops. After an error,
     /// the edge isn't ready until it has read all settings again.
-    pub(super) async fn apply_changes(self, mut changes: Watch<String>) {
+    pub(super) async fn apply_changes(self, mut changes: Watch<String>, _hearing: Hearing) {
         while let Err(error) = self.apply_until_error(&mut changes).await {
             tracing::error!(%error, "failed to read the site's settings: retrying every second");
             self.state().condition.fails_to_follow = true;
@@ -80,7 +105,7 @@ impl Edge {
                 sleep(RETRY_INTERVAL).await;
                 self.renew_space().await;
                 changes = self.records().watch(None);
-                if self.apply_all().is_ok() {
+                if self.apply_aside(Self::apply_all).await.is_ok() {
                     break;
                 }
             }
@@ -101,8 +126,8 @@ impl Edge {
     async fn apply_until_error(&self, changes: &mut Watch<String>) -> Result<(), LookupError> {
         while let Some(change) = changes.next().await {
             match change? {
-                Changed::Key { key, .. } => self.apply_row(key)?,
-                Changed::Rebuilt => self.apply_all()?,
+                Changed::Key { key, .. } => self.apply_aside(|edge| edge.apply_row(key)).await?,
+                Changed::Rebuilt => self.apply_aside(Self::apply_all).await?,
             }
         }
         Ok(())

@@ -85,5 +85,9 @@ pub fn path(data: &[u8]) {
     rules.redirect(&address, &visit, &[]);
     let met = rules.met_by(&visit);
     rules.given(Some(&met)).placement(&address);
-    rules.given(Some(&met)).change_headers(&address, &mut HeaderMap::new());
+    rules.given(Some(&met)).change_headers(
+        &address,
+        http::StatusCode::NOT_FOUND,
+        &mut HeaderMap::new(),
+    );
 }

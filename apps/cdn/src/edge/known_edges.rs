@@ -136,8 +136,7 @@ impl Edge {
     }
 
     /// Returns mesh addresses of the site's other own edges: the first of each, then the second.
-    #[cfg(feature = "hosting")]
-    pub(crate) async fn seeds_of_others(&self) -> Vec<Multiaddr> {
+    pub(super) async fn seeds_of_others(&self) -> Vec<Multiaddr> {
         let mut members = self.inner.node.members().await.unwrap_or_default();
         let state = self.state();
         members.retain(|member| state.is_trusted(&member.peer));

@@ -2,22 +2,25 @@
 //! then the real origin.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, SystemTime},
 };
 
 use aether_core::BlobId;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode, Uri, header, request::Parts};
+use ipnet::IpNet;
 use tower_layer::Layer;
 
 use super::{Edge, EdgeError, Source, Visit, copies::SEARCH_TIMEOUT, path_rules::ActiveRules};
 use crate::{
     body::{Body, Failure},
-    cache::Cached,
+    cache::{Cached, has_failed},
+    embedding::Embedded,
     files::Files,
-    forwarding::client_address,
+    forwarding::{Forwarding, Visitor, client_address},
     origin::{CacheKey, Local, Origin, OwnContent, Placement, Upstream},
+    rules::storing::Audience,
     spans,
     upstreams::Upstreams,
 };
@@ -63,7 +66,11 @@ pub(super) type OwnOrigin = Arc<dyn AnyOrigin>;
 pub(super) enum Given {
     #[default]
     None,
-    One(OwnOrigin),
+    One {
+        /// It is weak, because a service often has a handle to the edge.
+        origin: Weak<dyn AnyOrigin>,
+        is_under_layer: bool,
+    },
     Several,
 }
 
@@ -98,23 +105,30 @@ impl Edge {
     /// of the site's source. All edges must return the same response for a URL.
     #[must_use]
     pub fn with_origin(&self, origin: impl Origin) -> Self {
-        let own: OwnOrigin = Arc::new(origin);
+        self.with_own(Arc::new(origin), false)
+    }
+
+    fn with_own(&self, own: OwnOrigin, is_under_layer: bool) -> Self {
         let given = &mut self.state().given;
         *given = match given {
-            Given::None => Given::One(Arc::clone(&own)),
-            Given::One(_) | Given::Several => Given::Several,
+            Given::One { origin, .. } if origin.strong_count() > 0 => Given::Several,
+            Given::Several => Given::Several,
+            _ => Given::One { origin: Arc::downgrade(&own), is_under_layer },
         };
-        Self { inner: Arc::clone(&self.inner), own: Some(own) }
+        Self { own: Some(own), ..self.clone() }
     }
 
     /// Returns a layer that puts this edge in front of services that every edge runs, such as the
-    /// routes of an `axum` router. For each URL, the service is called on only one edge.
+    /// routes of an `axum` router. For each URL, the service is called on only one edge. Requests
+    /// and responses are treated as by [`EdgeCache::layer`](crate::EdgeCache::layer).
+    ///
+    /// The site's rules apply. Those about clients need axum's `ConnectInfo<SocketAddr>`.
     ///
     /// [`warm`](Self::warm) can call the wrapped service only if the layer wraps exactly one. A
     /// router applies a layer to each route separately, so to use `warm`, put the layer around the
     /// whole router.
     pub fn layer(&self) -> EdgeLayer {
-        EdgeLayer(self.clone())
+        EdgeLayer { edge: self.clone(), forwarding: Forwarding::default() }
     }
 
     pub(super) fn build_origin(&self, source: &Source) -> Result<SiteOrigin, EdgeError> {
@@ -149,14 +163,17 @@ impl Edge {
             return Ok(SiteOrigin::Own(Arc::new(server)));
         }
         let state = self.state();
-        match (&self.own, &state.given, &state.source) {
-            (Some(own), ..) | (None, Given::One(own), _) => Ok(SiteOrigin::Own(Arc::clone(own))),
-            (None, _, Some((_, source))) => Ok(source.clone()),
-            (None, _, None) => Err("the site has no origin or folder configured yet".into()),
-        }
+        let given = || match &state.given {
+            Given::One { origin, .. } => origin.upgrade(),
+            Given::None | Given::Several => None,
+        };
+        let own = self.own.clone().or_else(given).map(SiteOrigin::Own);
+        let origin = own.or_else(|| state.source.as_ref().map(|(_, source)| source.clone()));
+        origin.ok_or_else(|| "the site has no origin or folder configured yet".into())
     }
 
-    /// Takes the response from another edge if one has it, and else from the origin.
+    /// Takes the response from another edge if one has it, and else from the origin. If that fails,
+    /// another edge's expired copy may stand in.
     async fn route(&self, request: Request<Body>) -> Fetched {
         let (mut parts, body) = request.into_parts();
         let address = address_of(&parts.uri).to_owned();
@@ -166,14 +183,24 @@ impl Edge {
         let origin = self.origin(rules, &address)?;
         let controlling = rules.controlling(&address);
         let counters = &self.inner.counters;
-        // Files are fetched from any peer that has them.
-        if !matches!(origin, SiteOrigin::Files(_))
-            && let Some(mut response) =
-                Box::pin(self.ask_peers(&parts, controlling.is_some())).await
-        {
+        let from_peer = |mut response| {
             counters.peers.count_request();
             counters.peers.count_bytes(&mut response);
-            return Ok(response);
+            Ok(response)
+        };
+        // Files are fetched from any peer that has them.
+        let is_shared = !matches!(origin, SiteOrigin::Files(_));
+        if is_shared
+            && let Some(response) = Box::pin(self.ask_peers(&parts, controlling.is_some())).await
+        {
+            return from_peer(response);
+        }
+        let last_resort = is_shared.then(|| self.question_for_stale(&parts)).flatten();
+        if rules.origin(&address).is_some() && parts.extensions.get::<Embedded>().is_some() {
+            parts
+                .extensions
+                .get()
+                .inspect(|visitor: &&Visitor| visitor.describe(&mut parts.headers));
         }
         counters.origin.count_request();
         self.inner.loop_mark.add_to(&mut parts.headers);
@@ -182,6 +209,12 @@ impl Edge {
         let fetched = span.scope(origin.fetch(Request::from_parts(parts, body))).await;
         timed.status = fetched.as_ref().ok().map(Response::status);
         spans::fetched(span, &fetched);
+        if let Some(question) =
+            last_resort.filter(|_| fetched.as_ref().is_ok_and(has_failed) || fetched.is_err())
+            && let Some(response) = Box::pin(self.ask_for_stale(question)).await
+        {
+            return from_peer(response);
+        }
         let mut response = fetched?;
         counters.origin.count_bytes(&mut response);
         if let Some(rule) = controlling {
@@ -193,10 +226,22 @@ impl Edge {
     /// Answers a request that loops, is blocked or exceeds a rate.
     fn refuse(&self, rules: ActiveRules<'_>, request: &Parts) -> Option<Response<Body>> {
         let address = address_of(&request.uri);
+        let client = client_address(request);
+        if client.is_none()
+            && request.extensions.get::<Embedded>().is_some()
+            && rules.ask_for_client()
+        {
+            self.inner.warnings.no_client.call_once(|| {
+                tracing::warn!(
+                    "a request has no client address, so rates and rules about clients miss it: \
+                     serve the router by `into_make_service_with_connect_info::<SocketAddr>()`"
+                );
+            });
+        }
         let looping = self.inner.loops.check(self.inner.loop_mark, request);
         looping
             .or_else(|| rules.block(address))
-            .or_else(|| rules.throttle(address, client_address(request)?, &self.inner.rates))
+            .or_else(|| rules.throttle(address, client?, &self.inner.rates))
     }
 }
 
@@ -215,10 +260,16 @@ fn strip_ignored(rules: ActiveRules<'_>, request: &mut Parts) -> Option<()> {
 }
 
 /// Tells the cache how the rules set a request apart, and which page stands in for a missing one.
-fn instruct_cache(rules: ActiveRules<'_>, request: &mut Parts) {
+fn instruct_cache(rules: ActiveRules<'_>, request: &mut Parts, is_bypassed: bool) {
     let address = address_of(&request.uri);
-    let placement = rules.placement(address);
-    if let Some(fallback) = rules.fallback(address, request) {
+    let mut placement = rules.placement(address);
+    placement.is_bypassed |= is_bypassed;
+    // Anonymous requests wait together in any case.
+    if Audience::asking(&request.headers) > Audience::Strangers {
+        placement.shared_with = rules.shared_with(address);
+    }
+    if let Some(mut fallback) = rules.fallback(address, request) {
+        fallback.placement.is_bypassed |= is_bypassed;
         request.extensions.insert(fallback);
     }
     if placement != Placement::default() {
@@ -231,7 +282,7 @@ impl Origin for Edge {
 
     async fn fetch(&self, request: Request<Body>) -> Fetched {
         if let Some(visitor) = request.extensions().get() {
-            self.state().vote(visitor);
+            self.state().vote(visitor, request.extensions().get());
         }
         if let Some(page) = self.state().maintenance.clone() {
             let response = Response::builder()
@@ -269,14 +320,15 @@ impl Origin for Edge {
             return Some(redirect);
         }
         strip_ignored(rules, request);
-        instruct_cache(rules, request);
+        let is_embedded = request.extensions.get::<Embedded>().is_some();
+        instruct_cache(rules, request, self.misses_purges(is_embedded));
         None
     }
 
     fn after_cache(&self, request: &Parts, response: &mut Response<Body>) {
         let rule_set = self.rule_set();
         let rules = rule_set.given(request.extensions.get());
-        rules.change_headers(address_of(&request.uri), response.headers_mut());
+        rules.change_headers(address_of(&request.uri), response.status(), response.headers_mut());
         if let Some(own) = &self.own {
             own.after_any(request, response);
         }
@@ -293,7 +345,20 @@ impl Origin for Edge {
 
 /// A layer that puts an edge in front of a service: see [`Edge::layer`].
 #[derive(Clone, Debug)]
-pub struct EdgeLayer(Edge);
+pub struct EdgeLayer {
+    edge: Edge,
+    forwarding: Forwarding,
+}
+
+impl EdgeLayer {
+    /// Trusts the `X-Forwarded-For`, `-Proto` and `-Host` headers from proxies in these networks,
+    /// as [`Server::trusted_proxies`](crate::Server::trusted_proxies) does.
+    #[must_use]
+    pub fn trusted_proxies(mut self, networks: impl IntoIterator<Item = IpNet>) -> Self {
+        self.forwarding.proxies.extend(networks);
+        self
+    }
+}
 
 impl<S> Layer<S> for EdgeLayer
 where
@@ -302,7 +367,8 @@ where
     type Service = Cached<Edge>;
 
     fn layer(&self, service: S) -> Cached<Edge> {
-        let edge = self.0.with_origin(Local(service));
-        Cached { cache: edge.cache().clone(), host: Some(edge.host()), origin: edge }
+        let edge = self.edge.with_own(Arc::new(Local(service)), true);
+        let forwarding = self.forwarding.clone();
+        Cached { cache: edge.cache().clone(), host: Some(edge.host()), origin: edge, forwarding }
     }
 }

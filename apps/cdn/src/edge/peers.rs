@@ -218,11 +218,12 @@ impl Edge {
         }
         partner.into_iter().for_each(|partner| state.roster.admit(&peer, partner));
         let site = format!("{}/", self.inner.service);
-        for write in report.writes.iter().filter(|write| write.address.starts_with(&site)) {
-            if state.writes.note(now, write) {
-                let scope = Scope::Address(write.address.clone());
-                self.inner.cache.purge(&Purge { scope, is_soft: false });
-            }
+        let writes = report.writes.iter().filter(|write| write.address.starts_with(&site));
+        let new: Vec<_> = writes.filter(|write| state.writes.note(now, write)).collect();
+        drop(state);
+        for write in new {
+            let scope = Scope::Address(write.address.clone());
+            self.inner.cache.purge(&Purge { scope, is_soft: false });
         }
         if is_news {
             self.inner.updates.send_replace(());
@@ -321,14 +322,18 @@ impl Edge {
         self.change_presence(|presence| presence.is_draining = is_draining).await
     }
 
-    /// Waits until the other edges have told this edge about the write requests that it missed, or
-    /// until the timeout expires. If the cache has a disk tier, call this after a restart, before
-    /// serving clients.
+    /// Waits until the other edges have told this edge about the purges and write requests that it
+    /// missed, or until the timeout expires. If the cache has a disk tier, call this after a
+    /// restart, before serving clients.
     pub async fn wait_for_edges(&self, limit: Duration) {
         let caught_up = async {
             while self.state().edges.len() > 1 || self.is_partner() {
                 let listed = self.peers().await;
-                if !listed.is_empty() && listed.iter().all(|it| self.state().roster.is_synced(it)) {
+                let is_synced = |peer| {
+                    let state = self.state();
+                    state.roster.is_synced(peer, state.digest)
+                };
+                if !listed.is_empty() && listed.iter().all(is_synced) {
                     return;
                 }
                 self.inner.poll_now.notify_one();

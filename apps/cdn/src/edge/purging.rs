@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     clock::{clock, instant},
+    keys::host_name,
     purge::{Purge, Scope, split_url},
 };
 
@@ -106,14 +107,37 @@ impl Edge {
     }
 
     /// Like [`purge`](Self::purge), for several purges in one write and one round of confirmations.
-    /// An address or prefix may also be a whole URL. It is purged for all of the site's hosts.
+    /// An address or prefix may also be a whole URL. It is purged for all of the site's hosts,
+    /// unlike with [`purge_host`](Self::purge_host).
     ///
     /// # Errors
     /// Fails without purging anything if a path is invalid, there are more than 1,000 purges or
     /// 400 KiB of them, or this node may not write to the space.
     pub async fn purge_many(&self, purges: &[Purge]) -> Result<ChangeReport, EdgeError> {
+        self.purge_for(None, purges).await
+    }
+
+    /// Like [`purge_many`](Self::purge_many), but leaves what is stored for the site's other hosts.
+    /// `host` is a name such as `north.shop.example`. An edge of an earlier release purges all.
+    ///
+    /// # Errors
+    /// As for `purge_many`.
+    pub async fn purge_host(
+        &self,
+        host: &str,
+        purges: &[Purge],
+    ) -> Result<ChangeReport, EdgeError> {
+        self.purge_for(Some(host_name(host).to_ascii_lowercase()), purges).await
+    }
+
+    async fn purge_for(
+        &self,
+        host: Option<String>,
+        purges: &[Purge],
+    ) -> Result<ChangeReport, EdgeError> {
         let purges = self.checked_many(purges)?;
-        let mut report = self.publish_all(Vec::new(), purges.clone(), Needs::AnyRelease).await?;
+        let change = self.publish_all(Vec::new(), (purges.clone(), host), Needs::AnyRelease);
+        let mut report = change.await?;
         let counted = purges.iter().zip(&report.responses).filter(|(_, count)| **count > 0);
         let is_matched = |scope| counted.clone().any(|(other, _)| counts_for(&other.scope, scope));
         report.unmatched = (0..purges.len()).filter(|at| !is_matched(&purges[*at].scope)).collect();
@@ -159,20 +183,21 @@ impl Edge {
         records: Vec<(String, Record)>,
         purge: Purge,
     ) -> Result<Receipt, EdgeError> {
-        Ok(self.publish_all(records, vec![purge], Needs::AnyRelease).await?.receipt())
+        Ok(self.publish_all(records, (vec![purge], None), Needs::AnyRelease).await?.receipt())
     }
 
-    /// Publishes records to all edges, followed by purges.
+    /// Publishes records to all edges, followed by purges, which may be for one host.
     pub(super) async fn publish_all(
         &self,
         records: Vec<(String, Record)>,
-        purges: Vec<Purge>,
+        (purges, host): (Vec<Purge>, Option<String>),
         needs: Needs,
     ) -> Result<ChangeReport, EdgeError> {
         let started = instant();
-        let rows: Vec<String> = purges.iter().map(|purge| self.purge_row(purge)).collect();
+        let rows: Vec<String> =
+            purges.iter().map(|purge| self.purge_row(purge, host.as_deref())).collect();
         let distinct = rows.iter().cloned().zip(purges).collect();
-        let (stamps, mut counts) = self.write(records, distinct).await?;
+        let (stamps, mut counts) = self.write(records, distinct, host).await?;
         let live = self.peers().await;
         let mut report = ChangeReport::default();
         report.confirmed.insert(self.inner.node.id());
@@ -239,11 +264,12 @@ impl Edge {
         counts
     }
 
-    fn purge_row(&self, Purge { scope, is_soft }: &Purge) -> String {
+    fn purge_row(&self, Purge { scope, is_soft }: &Purge, host: Option<&str>) -> String {
         // Use separate rows, so that a soft purge can't overwrite a hard purge that some edge
         // hasn't seen yet.
         let kind = if *is_soft { "soft-purged" } else { "purged" };
         let mut scope = format!("{scope:?}");
+        scope.extend(host.map(|host| format!(" for {host:?}")));
         if scope.len() > MAX_SCOPE_IN_KEY {
             let hash = short_hash(scope.as_bytes());
             scope = format!("{}… {hash:016x}", scope.chars().take(100).collect::<String>());
@@ -260,6 +286,7 @@ impl Edge {
         &self,
         mut records: Vec<(String, Record)>,
         purges: BTreeMap<String, Purge>,
+        host: Option<String>,
     ) -> Result<(Vec<Stamp>, Vec<usize>), EdgeError> {
         self.check_may_write()?;
         self.check_clock()?;
@@ -270,7 +297,7 @@ impl Edge {
         for (row, Purge { scope, is_soft }) in purges {
             let least = self.state().purged.get(&row).map_or(0, |known| known.at.saturating_add(1));
             let at = millis(clock()).max(least);
-            records.push((row.clone(), Record::Purged { scope, is_soft, at }));
+            records.push((row.clone(), Record::Purged { scope, is_soft, at, host: host.clone() }));
             stamps.push((row, at));
         }
         let mut batch = self.records().batch();
@@ -278,9 +305,11 @@ impl Edge {
             batch = batch.put(row, record)?;
         }
         self.records().write(batch).await?;
-        let _applying = self.applying();
-        let mut counts: Vec<usize> =
-            records.into_iter().map(|(row, record)| self.apply(row, record)).collect();
+        let applying = self.apply_aside(|edge| {
+            let _applying = edge.applying();
+            records.into_iter().map(|(row, record)| edge.apply(row, record)).collect()
+        });
+        let mut counts: Vec<usize> = applying.await;
         Ok((stamps, counts.split_off(settings)))
     }
 

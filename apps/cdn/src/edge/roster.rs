@@ -138,6 +138,8 @@ pub(super) struct Presence {
     pub(super) fixed_addresses: Vec<Multiaddr>,
     /// The edge's clock, in milliseconds since the Unix epoch.
     pub(super) clock: Option<u64>,
+    /// Whether the edge's claims tell a URL's hosts apart.
+    pub(super) claims_by_host: bool,
 }
 
 impl Presence {
@@ -187,6 +189,8 @@ struct Peer {
     cursor: Cursor,
     /// Whether that edge's write log has been fetched at least once.
     is_synced: bool,
+    /// The digest of its settings and purges, once it has any.
+    digest: Option<u64>,
     /// The name and secret of the partner that the edge authenticated as.
     partner: Option<(String, Secret)>,
     /// A change that the edge had and this one lacked, and since when that is known.
@@ -201,6 +205,7 @@ impl Peer {
             presence: None,
             cursor: Cursor::default(),
             is_synced: false,
+            digest: None,
             partner: None,
             awaited: None,
         }
@@ -232,6 +237,10 @@ impl Roster {
         let location = Some(location);
         let presence = Some(Presence { location, has_origin: true, ..Presence::default() });
         self.0.entry(id).or_insert(Peer { presence, ..Peer::new(now) });
+    }
+
+    pub(super) fn note_digest(&mut self, id: &PeerId, digest: u64) {
+        self.0.entry(*id).and_modify(|peer| peer.digest = Some(digest));
     }
 
     /// Notes an edge's latest change, unless this one still `lacks` an earlier one of that edge.
@@ -303,8 +312,10 @@ impl Roster {
         self.0.get(id).is_some_and(|peer| peer.answers)
     }
 
-    pub(super) fn is_synced(&self, id: &PeerId) -> bool {
-        self.0.get(id).is_some_and(|peer| peer.is_synced)
+    /// Whether this edge knows an edge's writes, and has the same settings and purges.
+    pub(super) fn is_synced(&self, id: &PeerId, digest: u64) -> bool {
+        let peer = self.0.get(id);
+        peer.is_some_and(|peer| peer.is_synced && peer.digest.is_none_or(|theirs| theirs == digest))
     }
 
     pub(super) fn cursor(&self, id: &PeerId) -> Cursor {
@@ -319,6 +330,11 @@ impl Roster {
     pub(super) fn cooperating(&self) -> impl Iterator<Item = PeerId> {
         let peers = self.0.iter().filter(|(_, peer)| peer.answers && peer.presence.is_some());
         peers.map(|(id, _)| *id)
+    }
+
+    /// Whether one of those runs a release whose claims don't tell hosts apart.
+    pub(super) fn has_earlier_release(&self) -> bool {
+        self.presences().any(|(id, presence)| !presence.claims_by_host && self.answers(id))
     }
 
     /// Returns the known edges that haven't announced that they are stopping.

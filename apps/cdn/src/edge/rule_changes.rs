@@ -165,7 +165,7 @@ impl Edge {
         let old = old.map(|known| (format!("{RULE}{known}"), Record::Rule(None)));
         let records = old.chain([(format!("{RULE}{key}"), record)]).collect();
         let report =
-            self.publish_all(records, vec![Purge { scope, is_soft: false }], needs).await?;
+            self.publish_all(records, (vec![Purge { scope, is_soft: false }], None), needs).await?;
         Ok(RuleChange { replaced, report })
     }
 }

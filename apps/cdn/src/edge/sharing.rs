@@ -14,8 +14,11 @@ use std::{
 use aether_mesh::{Incoming as Streams, PeerId, Stream};
 use aether_task::{JoinSet, Spawn as _};
 use data_encoding::BASE64;
-use futures::stream;
-use http::{HeaderName, HeaderValue, Request, Response, Uri, header, request::Parts};
+use futures::{
+    StreamExt as _,
+    stream::{self, FuturesUnordered},
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri, header, request::Parts};
 use hyper::{
     body::Incoming,
     client::conn::http2::{self as client, SendRequest},
@@ -37,7 +40,9 @@ use crate::{
     loops,
     origin::{Born, FileVersion, HeadOnly},
     rules::control::CDN_CONTROL,
-    spans, windows,
+    spans,
+    store::NO_FLIGHT,
+    windows,
 };
 
 /// The header with the sender's settings digest and its [`Lookup`], as base64-encoded CBOR.
@@ -51,6 +56,8 @@ const BORN: HeaderName = HeaderName::from_static("aether-born");
 /// Maximum concurrent requests from one edge to another.
 const MAX_STREAMS: u32 = 4096;
 const MAX_HEAD: u32 = 1 << 20;
+/// Maximum number of edges that are asked for an expired copy.
+const MAX_ASKED_FOR_STALE: usize = 8;
 /// The idle time before a connection is pinged, and the timeout for the ping's reply.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -145,12 +152,16 @@ impl Edge {
         request: &Parts,
         has_rule: bool,
     ) -> Option<Response<Body>> {
-        let lookup: &Lookup = request.extensions.get()?;
+        let lookup = request.extensions.get::<Lookup>().filter(|lookup| !lookup.is_last_resort)?;
         let mut name = lookup.key.clone().into_bytes();
         name.extend(loops::marks(&request.headers).flatten());
         name.extend(
             lookup.partition.filter(|number| *number != 0).into_iter().flat_map(u64::to_be_bytes),
         );
+        // All edges must name a URL alike, and earlier releases leave the host out.
+        if !self.state().roster.has_earlier_release() {
+            name.extend(lookup.base.iter().flat_map(|base| base.bytes()));
+        }
         let url = short_hash(&name);
         let slice = lookup.slice.as_ref();
         let claim = Claim { url, slice: slice.map(|slice| slice.start), flight: lookup.flight };
@@ -165,12 +176,12 @@ impl Edge {
             None => has_rule && copy.headers().contains_key(CDN_CONTROL),
         };
         for holder in holders {
-            match self.ask(holder, request, lookup).await {
+            match self.ask(holder, &request.headers, lookup).await {
                 Ok(Offer::Copy(copy) | Offer::Head(copy, _)) if is_useless(&copy) => {}
                 Ok(Offer::Copy(response)) if version.is_none_or(|it| it.matches(&response)) => {
                     return Some(response);
                 }
-                Ok(Offer::Head(response, len)) if len > self.inner.cache.largest() => {
+                Ok(Offer::Head(response, len)) if len > self.inner.cache.slice_size() => {
                     return Some(without_body(response, len));
                 }
                 Ok(Offer::Failed(response)) => return Some(response),
@@ -188,26 +199,60 @@ impl Edge {
         None
     }
 
+    /// Returns what other edges are asked if the origin fails, unless that couldn't help.
+    pub(super) fn question_for_stale(&self, request: &Parts) -> Option<(HeaderMap, Lookup)> {
+        let lookup: &Lookup = request.extensions.get()?;
+        let is_missing = lookup.newer_than.is_none() && lookup.slice.is_none();
+        (is_missing && self.state().roster.cooperating().next().is_some())
+            .then(|| (request.headers.clone(), Lookup { accepts_stale: true, ..lookup.clone() }))
+    }
+
+    /// Returns the first copy that another edge has, even if it has expired.
+    pub(super) async fn ask_for_stale(
+        &self,
+        (headers, lookup): (HeaderMap, Lookup),
+    ) -> Option<Response<Body>> {
+        let peers: Vec<_> = {
+            let state = self.state();
+            (!state.writes.is_settling(instant(), &lookup.key)).then_some(())?;
+            let own = state.roster.cooperating().filter(|peer| state.is_trusted(peer));
+            own.take(MAX_ASKED_FOR_STALE).collect()
+        };
+        let ask = |peer| timeout(PEER_TIMEOUT, self.ask((peer, NO_FLIGHT), &headers, &lookup));
+        let mut offers: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
+        while let Some(offer) = offers.next().await {
+            match offer {
+                // Without its age, a copy is from a release in which rules override `private`.
+                Ok(Ok(Offer::Copy(copy))) if copy.extensions().get::<Born>().is_some() => {
+                    return Some(copy);
+                }
+                Ok(Ok(Offer::Head(head, len))) if len > self.inner.cache.slice_size() => {
+                    return Some(without_body(head, len));
+                }
+                _ => {}
+            }
+        }
+        None
+    }
+
     /// Asks one edge, and waits as long as that edge is responsive and still working on the
     /// request.
     async fn ask(
         &self,
         (peer, flight): Holder,
-        request: &Parts,
+        headers: &HeaderMap,
         lookup: &Lookup,
     ) -> Result<Offer, Failure> {
         let digest = {
             let state = self.state();
-            state
-                .is_trusted(&peer)
-                .then_some(state.digest)
-                .ok_or("the peer is not an edge of this site")?
+            state.is_trusted(&peer).then_some(()).ok_or("the peer is not an edge of this site")?;
+            (!state.is_purging).then_some(state.digest).ok_or("a purge is under way")?
         };
         let mut encoded = Vec::new();
         ciborium::into_writer(&(digest, lookup.in_flight(flight)), &mut encoded)?;
         let mut question = Request::new(Body::empty());
         *question.uri_mut() = Uri::from_static("http://edge/");
-        question.headers_mut().clone_from(&request.headers);
+        question.headers_mut().clone_from(headers);
         question.headers_mut().remove(header::HOST);
         question.headers_mut().insert(LOOKUP, HeaderValue::try_from(BASE64.encode(&encoded))?);
         let mut span = spans::to_edge(question.headers_mut());

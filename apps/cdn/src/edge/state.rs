@@ -10,6 +10,7 @@ use aether_crdt::LookupError;
 use aether_mesh::{Multiaddr, PeerId};
 use aether_store::{Batch, Durability};
 use bytes::Bytes;
+use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -27,6 +28,7 @@ use super::{
 };
 use crate::{
     clock::instant,
+    embedding::Embedded,
     forwarding::Visitor,
     purge::{Purge, Scope},
 };
@@ -57,6 +59,9 @@ pub(super) enum Record {
         scope: Scope,
         is_soft: bool,
         at: u64,
+        /// Limits the purge to one host. Earlier releases purge all hosts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        host: Option<String>,
     },
     /// The maintenance page that replaces the whole site, or `None` if maintenance has ended.
     Maintenance(Option<String>),
@@ -93,11 +98,13 @@ pub(super) struct State {
     pub(super) maintenance: Option<Bytes>,
     /// The most common scheme and host among cache misses, and its counter in the majority vote
     /// algorithm.
-    pub(super) usual: (Option<Visitor>, u16),
+    pub(super) usual: (Option<Usual>, u16),
     /// Row keys of the trusted edges.
     pub(super) edges: BTreeSet<String>,
     /// Applied purges, by row key.
     pub(super) purged: BTreeMap<String, AppliedPurge>,
+    /// Whether a purge is under way. Other edges may still have what it has already removed here.
+    pub(super) is_purging: bool,
     /// The purge that was applied last.
     pub(super) latest: Option<Change>,
     /// Digest of the source, rules and purges: edges with equal digests agree on them.
@@ -121,6 +128,14 @@ pub(super) struct State {
     pub(super) host_calls: Option<tokio::sync::mpsc::Sender<super::HostCall>>,
 }
 
+/// How most requests arrive.
+#[derive(Clone)]
+pub(super) struct Usual {
+    pub(super) visitor: Visitor,
+    /// Under a layer, the headers by which responses are kept apart.
+    pub(super) headers: HeaderMap,
+}
+
 /// A purge that this edge has applied.
 #[derive(Clone, Copy)]
 pub(super) struct AppliedPurge {
@@ -139,13 +154,15 @@ impl State {
     }
 
     /// Counts a visitor's scheme and host in a majority vote (Boyer and Moore, 1981).
-    pub(super) fn vote(&mut self, visitor: &Visitor) {
+    pub(super) fn vote(&mut self, visitor: &Visitor, embedded: Option<&Embedded>) {
         let is_same = |it: &Visitor| (it.is_secure, &it.host) == (visitor.is_secure, &visitor.host);
         match &mut self.usual {
-            (Some(usual), lead) if is_same(usual) => *lead = lead.saturating_add(1),
+            (Some(usual), lead) if is_same(&usual.visitor) => *lead = lead.saturating_add(1),
             (_, lead @ 1..) => *lead -= 1,
             usual => {
-                *usual = (Some(Visitor { path: Vec::new(), interim: None, ..visitor.clone() }), 1)
+                let visitor = Visitor { path: Vec::new(), interim: None, ..visitor.clone() };
+                let headers = embedded.map(Embedded::headers).unwrap_or_default();
+                *usual = (Some(Usual { visitor, headers }), 1);
             }
         }
     }
@@ -298,12 +315,22 @@ impl Edge {
 
     /// Applies a record idempotently, and returns the number of responses purged.
     pub(super) fn apply(&self, row: String, record: Record) -> usize {
-        let count = self.apply_locked(&mut self.state(), row, record);
+        let count = match record {
+            Record::Purged { scope, is_soft, at, host } => {
+                self.apply_purge((row, at), host, Purge { scope, is_soft })
+            }
+            record => {
+                let outdates_all = self.apply_setting(&mut self.state(), row, record);
+                let all = Purge { scope: Scope::All, is_soft: false };
+                if outdates_all { self.purge_here(None, all, |_, _| {}) } else { 0 }
+            }
+        };
         self.inner.updates.send_replace(());
         count
     }
 
-    fn apply_locked(&self, state: &mut State, row: String, record: Record) -> usize {
+    /// Returns whether the setting outdates all responses, although no purge follows it.
+    fn apply_setting(&self, state: &mut State, row: String, record: Record) -> bool {
         match record {
             Record::Edge => {
                 if state.edges.insert(row) {
@@ -330,12 +357,10 @@ impl Edge {
                 self.apply_source(state, source);
             }
             Record::FirstSource(_) if state.has_source_row => {}
-            Record::FirstSource(latest) => self.apply_first_source(state, &row, latest),
-            Record::Purged { scope, is_soft, at } => {
-                return self.apply_purge(state, (row, at), Purge { scope, is_soft });
-            }
+            Record::FirstSource(latest) => return self.apply_first_source(state, &row, latest),
+            Record::Purged { .. } => {}
         }
-        0
+        false
     }
 
     fn apply_rule(
@@ -365,18 +390,15 @@ impl Edge {
         self.inner.loops.forget();
     }
 
-    fn apply_first_source(&self, state: &mut State, row: &String, latest: Source) {
+    /// Returns whether it has replaced another source.
+    fn apply_first_source(&self, state: &mut State, row: &String, latest: Source) -> bool {
         let source = match self.records().all(row).unwrap_or_default().into_iter().next() {
             Some(Record::FirstSource(earliest)) => earliest,
             _ => latest,
         };
         let is_other = state.source.as_ref().is_some_and(|(known, _)| *known != source);
         self.apply_source(state, source);
-        // No purge follows this row.
-        if is_other {
-            let all = Purge { scope: Scope::All, is_soft: false };
-            self.inner.cache.purge_within(&format!("{}/", self.inner.service), &all);
-        }
+        is_other
     }
 
     fn apply_source(&self, state: &mut State, source: Source) {
@@ -400,21 +422,49 @@ impl Edge {
         self.inner.loops.forget();
     }
 
-    fn apply_purge(&self, state: &mut State, (row, at): (String, u64), purge: Purge) -> usize {
-        let known = state.purged.get(&row).copied();
+    fn apply_purge(&self, (row, at): (String, u64), host: Option<String>, purge: Purge) -> usize {
+        let known = self.state().purged.get(&row).copied();
         if let Some(known) = known.filter(|known| known.at == at) {
             return known.count;
         }
-        // Purge before updating the state, so that the purge isn't acknowledged before it is done.
-        let purge = Purge { scope: purge.scope.with_host(&self.inner.service), ..purge };
-        let count = self.inner.cache.purge_within(&format!("{}/", self.inner.service), &purge);
-        if let Some(before) = known {
-            state.toggle_digest(&row, before.at);
-        }
-        state.toggle_digest(&row, at);
-        self.persist_purge(&row, Some(at));
-        state.latest = Some((row.clone(), at));
-        state.purged.insert(row, AppliedPurge { at, count });
+        self.purge_here(host, purge, |state, count| {
+            if let Some(before) = known {
+                state.toggle_digest(&row, before.at);
+            }
+            state.toggle_digest(&row, at);
+            self.persist_purge(&row, Some(at));
+            state.latest = Some((row.clone(), at));
+            state.purged.insert(row, AppliedPurge { at, count });
+        })
+    }
+
+    /// Purges the cache without holding the state, which requests need. Only then is the purge
+    /// recorded by `note`, so that it isn't acknowledged before it is done.
+    fn purge_here(
+        &self,
+        host: Option<String>,
+        purge: Purge,
+        note: impl FnOnce(&mut State, usize),
+    ) -> usize {
+        self.state().is_purging = true;
+        let count = self.inner.cache.purge_within(&self.inner.service, host, purge);
+        let mut state = self.state();
+        note(&mut state, count);
+        state.is_purging = false;
         count
+    }
+
+    /// Applies rows on a thread that may block, since a purge may have much to remove.
+    pub(super) async fn apply_aside<T: Send + 'static>(
+        &self,
+        apply: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let edge = self.clone();
+        match aether_task::spawn_blocking(move || apply(&edge)).await {
+            Ok(result) => result,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is shutting down.
+            Err(_) => std::future::pending().await,
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! What an edge knows about its own readiness, and that of the other edges.
 
+use std::sync::atomic::Ordering;
+
 use super::{
     Edge, EdgeState, EdgeStatus, Obstacle, Source, copies::CopyState, purging::millis,
     roster::Presence, state::State,
@@ -27,7 +29,11 @@ impl State {
     pub(super) fn next_presence(&mut self) -> Presence {
         self.refresh_presence();
         self.presence.version += 1;
-        let mut presence = Presence { clock: Some(millis(clock())), ..self.presence.clone() };
+        let mut presence = Presence {
+            clock: Some(millis(clock())),
+            claims_by_host: true,
+            ..self.presence.clone()
+        };
         // An earlier release names no edge if all say so, and then no certificate could be ordered.
         if !presence.obstacles.is_empty() || presence.names.obstacle_to_all().is_some() {
             presence.has_origin &=
@@ -157,6 +163,7 @@ impl Edge {
     pub(super) fn note_readiness(&self) {
         let obstacles = self.roster().swap_remove(0).obstacles;
         self.inner.counters.set_able(obstacles.is_empty());
+        self.inner.is_behind.store(obstacles.contains(&Obstacle::Behind), Ordering::Relaxed);
         let before = std::mem::replace(&mut self.state().condition.logged, obstacles.clone());
         let is_fault = |obstacle: &&Obstacle| **obstacle != Obstacle::NoSource;
         for new in obstacles.iter().filter(is_fault).filter(|new| !before.contains(new)) {

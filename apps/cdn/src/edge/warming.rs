@@ -7,14 +7,15 @@ use futures::{
     future::{self, BoxFuture, join_all},
     stream,
 };
-use http::{HeaderMap, Request};
+use http::{HeaderMap, Request, header};
 use http_body_util::BodyExt as _;
 use serde::{Deserialize, Serialize};
 
-use super::Edge;
+use super::{Edge, origin::Given, state::Usual};
 use crate::{
     body::{Body, Failure},
-    forwarding::sanitize,
+    embedding::Embedded,
+    forwarding::{Forwarding, Visitor, sanitize},
     rules::{addresses::normal, status::CACHE_STATUS},
 };
 
@@ -74,9 +75,25 @@ impl Edge {
     }
 
     async fn prefetch(&self, path: &str) -> Result<bool, Failure> {
-        let mut request = sanitize(Request::get(path).body(Body::empty())?, self.host());
-        if let Some(usual) = self.state().usual.0.clone() {
-            request.extensions_mut().insert(usual);
+        let mut request = Request::get(path).body(Body::empty())?;
+        let (usual, is_under_layer) = {
+            let state = self.state();
+            let is_given = matches!(state.given, Given::One { is_under_layer: true, .. });
+            (state.usual.0.clone(), is_given && self.own.is_none())
+        };
+        let is_for_all_hosts = usual.is_none();
+        if let Some(Usual { visitor, headers }) = usual {
+            *request.headers_mut() = headers;
+            request.extensions_mut().insert(visitor);
+        }
+        if is_under_layer {
+            request.headers_mut().entry(header::HOST).or_insert_with(|| self.host());
+            Embedded::prepare(&mut request, &Forwarding::default(), Some(self.host()));
+        } else {
+            request = sanitize(request, self.host());
+        }
+        if is_for_all_hosts {
+            request.extensions_mut().remove::<Visitor>();
         }
         let response = self.inner.cache.answer(request, self).await;
         let is_cached = response.status().is_success() && is_stored(response.headers());

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{ByHost, HostError, HostOptions, Site, configuring::Configured};
 use crate::{
     cache::EdgeCache,
-    edge::{Edge, EdgeGuard, PartnerTicket, Source},
+    edge::{CATCH_UP_TIMEOUT, Edge, EdgeGuard, PartnerTicket, Source},
 };
 
 /// The prefix of a ticket.
@@ -22,9 +22,6 @@ const TICKET_PREFIX: &str = "space-";
 
 /// Time to wait for the site's settings to arrive from another edge, before opening the ports.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Time to wait for the other edges to report the writes that this edge has missed.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A site that the node serves.
 pub struct HostedSite {
@@ -55,13 +52,7 @@ impl HostedSite {
     /// # Errors
     /// Fails if the node has stopped.
     pub async fn ticket(&self) -> Result<String, OpenError> {
-        match self.edge.partner_ticket() {
-            Some(ticket) => Ok(ticket.to_string()),
-            None => {
-                let ticket = self.space.ticket().await?;
-                Ok(ticket.with_seeds(self.edge.seeds_of_others().await).to_string())
-            }
-        }
+        self.edge.own_ticket().await
     }
 
     pub(super) async fn catch_up(&self) {

@@ -29,7 +29,7 @@ const FRESH_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// connection, on which most servers allow 100 streams, so without this limit 100 event streams
 /// would block the site.
 const MAX_STREAMS: usize = 64;
-/// The maximum number of headers in a response, and their maximum size in HTTP/2.
+/// The maximum number of headers in a response, and their maximum size.
 const MAX_FIELDS: usize = 500;
 const MAX_HEAD: u32 = 256 << 10;
 /// How long a connection pool is used for new requests. It is then replaced, so that the server's
@@ -116,6 +116,8 @@ impl Connections {
         client.http2_only(is_grpc).http2_initial_stream_window_size(windows.stream);
         client.http2_initial_connection_window_size(windows.connection);
         client.http1_max_headers(MAX_FIELDS).http2_max_header_list_size(MAX_HEAD);
+        // The connection's buffer grows to this size, and stays so while a slow client reads.
+        client.http1_max_buf_size(MAX_HEAD as usize);
         client.http1_allow_obsolete_multiline_headers_in_responses(true);
         client.http1_ignore_invalid_headers_in_responses(true);
         client.build(self.connector(protocols))

@@ -18,6 +18,18 @@ pub fn is_unchanged(request: &HeaderMap, fields: &HeaderMap) -> bool {
     changed.is_some_and(|changed| changed <= since)
 }
 
+/// Whether a request's `If-Match` or `If-Unmodified-Since` fails for a response with these headers
+/// (RFC 9110, section 13.2.2).
+pub(crate) fn has_changed(request: &HeaderMap, fields: &HeaderMap) -> bool {
+    if request.contains_key(header::IF_MATCH) {
+        let own = fields.get(header::ETAG).map(HeaderValue::as_bytes);
+        let own = own.filter(|tag| !tag.starts_with(b"W/"));
+        return !members(request, &header::IF_MATCH).any(|tag| tag == b"*" || own == Some(tag));
+    }
+    let since = date(request, &header::IF_UNMODIFIED_SINCE);
+    since.is_some_and(|since| date(fields, &header::LAST_MODIFIED) > Some(since))
+}
+
 /// Strips the weakness indicator from an entity tag.
 fn opaque(tag: &[u8]) -> &[u8] {
     tag.strip_prefix(b"W/").unwrap_or(tag)

@@ -84,6 +84,15 @@ pub fn remove_hops(fields: &mut HeaderMap) {
     }
 }
 
+/// Whether a response's media type gains from compression.
+pub(crate) fn is_compressible(fields: &HeaderMap) -> bool {
+    let kind = fields.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    let kind = kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim();
+    let endings = ["json", "xml", "javascript", "/wasm", "/ttf", "/otf", "icon"];
+    kind.starts_with("text/") && kind != "text/event-stream"
+        || endings.iter().any(|ending| kind.ends_with(ending))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,22 +25,22 @@ pub enum Audience {
     All,
 }
 
-/// Headers other than `Authorization` that identify a client. `Cookie` alone isn't enough, since
-/// API clients send no cookies.
-const CREDENTIALS: [HeaderName; 5] = [
-    header::COOKIE,
-    HeaderName::from_static("x-api-key"),
-    HeaderName::from_static("x-auth-token"),
-    HeaderName::from_static("x-access-token"),
-    HeaderName::from_static("private-token"),
-];
+/// Whether a header other than `Authorization` may identify a client. `Cookie` alone isn't enough,
+/// since API clients send no cookies, and each API has its own name for a key.
+fn is_credential(name: &HeaderName) -> bool {
+    let is_telling = |word: &str| {
+        ["key", "token", "secret", "signature", "sessionid"].iter().any(|end| word.ends_with(end))
+            || matches!(word, "auth" | "authorization" | "jwt" | "password" | "session")
+    };
+    name == header::COOKIE || name.as_str().split(['-', '_']).any(is_telling)
+}
 
 impl Audience {
     /// Returns the class that a request belongs to.
     pub fn asking(request: &HeaderMap) -> Self {
         if request.contains_key(header::AUTHORIZATION) {
             Self::All
-        } else if CREDENTIALS.iter().any(|name| request.contains_key(name)) {
+        } else if request.keys().any(is_credential) {
             Self::Visitors
         } else {
             Self::Strangers
@@ -51,12 +51,21 @@ impl Audience {
     pub fn of(fields: &HeaderMap, control: &Control, policy: &Policy) -> Self {
         let is_explicit = control.public || has_lifetime(fields, control);
         // Frameworks send `public, max-age=0` for any file.
-        if !is_explicit || !policy.is_of_use() {
-            Self::Strangers
-        } else if control.public || control.must_revalidate || control.shared_max_age.is_some() {
-            Self::All
-        } else {
-            Self::Visitors
+        if is_explicit && policy.is_of_use() { Self::of_explicit(control) } else { Self::Strangers }
+    }
+
+    /// Returns the widest class that these directives alone share a response with, if any.
+    #[cfg(feature = "mesh")]
+    pub(crate) fn of_lifetime(control: &Control) -> Option<Self> {
+        let is_shared = !(control.no_cache || control.no_store || control.private);
+        control.lifetime().filter(|time| is_shared && !time.is_zero())?;
+        Some(Self::of_explicit(control))
+    }
+
+    const fn of_explicit(control: &Control) -> Self {
+        match control.public || control.must_revalidate || control.shared_max_age.is_some() {
+            true => Self::All,
+            false => Self::Visitors,
         }
     }
 }
@@ -73,7 +82,7 @@ pub(crate) fn is_silent(fields: &HeaderMap, control: &Control) -> bool {
 }
 
 /// Whether a response has an explicit freshness lifetime.
-fn has_lifetime(fields: &HeaderMap, control: &Control) -> bool {
+pub(crate) fn has_lifetime(fields: &HeaderMap, control: &Control) -> bool {
     control.lifetime().is_some() || fields.contains_key(header::EXPIRES)
 }
 

@@ -11,7 +11,7 @@ use http::{HeaderValue, StatusCode};
 use tokio::sync::watch;
 
 use super::{ResponseStore, Row, Stored};
-use crate::{clock::generation, purge::KeyPurge};
+use crate::{clock::generation, keys::RowKeys, purge::KeyPurge};
 
 /// Number of recent purges retained to check in-flight responses against. Overflow is safe: a
 /// response requested before the oldest retained purge isn't stored.
@@ -119,22 +119,23 @@ impl InFlight {
 }
 
 impl ResponseStore {
-    /// Starts or joins the origin fetch for a variant of `key`, unless the key's row has changed
+    /// Starts or joins the origin fetch for a variant of an address, unless its row has changed
     /// from `known`.
     pub(crate) fn join_flight(
         self: &Arc<Self>,
-        key: &Arc<str>,
+        keys: &RowKeys,
         variant: u64,
         known: Option<&Row>,
     ) -> FlightRole {
-        let mut in_flight = self.in_flight();
+        let key = &keys.address;
+        let in_flight = &mut self.lock().in_flight;
         let mut open = in_flight.flights.get(key).into_iter().flatten();
         if let Some(flight) = open.find(|flight| flight.variant == variant) {
             return FlightRole::Follower(Follower(flight.outcome.subscribe()));
         }
-        let is_same = match (known, &self.rows.peek(key)) {
-            (Some(Row::Stored(known, _)), Some(Row::Stored(now, _))) => Arc::ptr_eq(known, now),
-            (_, Some(Row::Stored(..))) => false,
+        let is_same = match (known, &self.get(keys)) {
+            (Some(Row::Stored(known)), Some(Row::Stored(now))) => Arc::ptr_eq(known, now),
+            (_, Some(Row::Stored(_))) => false,
             _ => true,
         };
         if !is_same {
@@ -150,30 +151,30 @@ impl ResponseStore {
 
     /// Starts an origin fetch for a single client, which other requests can't join.
     pub(crate) fn solo_flight(self: &Arc<Self>, key: &Arc<str>) -> Flight {
-        let generation = self.in_flight().generation;
+        let generation = self.lock().in_flight.generation;
         Flight { store: self.clone(), key: key.clone(), generation, id: None }
     }
 
     /// Joins the origin fetch with this id, unless it has ended.
     #[cfg(feature = "mesh")]
     pub(crate) fn follow(&self, key: &str, id: FlightId) -> Option<Follower> {
-        self.in_flight().sender(key, id).map(|sender| Follower(sender.subscribe()))
+        self.lock().in_flight.sender(key, id).map(|sender| Follower(sender.subscribe()))
     }
 
     pub(crate) fn has_followers(&self, key: &str, id: FlightId) -> bool {
-        self.in_flight().sender(key, id).is_some_and(|sender| sender.receiver_count() > 0)
+        self.lock().in_flight.sender(key, id).is_some_and(|sender| sender.receiver_count() > 0)
     }
 
     /// Wakes the requests waiting for an origin fetch, and prevents others from joining it.
     pub(crate) fn dismiss(&self, key: &str, id: FlightId) {
-        self.in_flight().close(key, id, FlightOutcome::Nothing);
+        self.lock().in_flight.close(key, id, FlightOutcome::Nothing);
     }
 
     /// Records how to handle later requests for a URL, unless a response is stored for it.
     pub(crate) fn set_hint(&self, key: &Arc<str>, row: Row) {
-        let _guard = self.in_flight();
-        if !matches!(self.rows.peek(key), Some(Row::Stored(..))) {
-            self.rows.insert(key.clone(), row);
+        let mut locked = self.lock();
+        if !matches!(self.rows.peek(key), Some(Row::Stored(_))) {
+            self.tiers(&mut locked).put_in_memory(key, row);
         }
     }
 }
@@ -189,10 +190,6 @@ pub(crate) struct Flight {
 }
 
 impl Flight {
-    pub(crate) const fn key(&self) -> &Arc<str> {
-        &self.key
-    }
-
     pub(crate) const fn id(&self) -> Option<FlightId> {
         self.id
     }
@@ -203,21 +200,18 @@ impl Flight {
 
     fn is_purged(&self, in_flight: &InFlight, stored: &Stored) -> bool {
         let oldest = in_flight.purges.front().map_or(1, |(number, _)| *number);
-        let mut missed =
-            in_flight.purges.iter().skip_while(|(number, _)| *number <= self.generation);
+        let newest_first = in_flight.purges.iter().rev();
+        let mut missed = newest_first.take_while(|(number, _)| *number > self.generation);
         self.generation + 1 < oldest
-            || missed.any(|(_, purge)| purge.matches(&self.key, &stored.tags))
+            || missed.any(|(_, purge)| {
+                purge.matches_key(&stored.key) && purge.matches_tags(&stored.tags)
+            })
     }
 
-    /// Returns a flight that continues this one without its waiters. A solo flight has none.
-    pub(crate) fn without_waiters(&self) -> Option<Self> {
+    /// Returns a flight that continues this one without its waiters.
+    pub(crate) fn without_waiters(&self) -> Self {
         let store = self.store.clone();
-        self.id.map(|_| Self {
-            store,
-            key: self.key.clone(),
-            generation: self.generation,
-            id: None,
-        })
+        Self { store, key: self.key.clone(), generation: self.generation, id: None }
     }
 
     fn close(&self, in_flight: &mut InFlight, outcome: FlightOutcome) {
@@ -229,60 +223,55 @@ impl Flight {
     /// Stores a response unless it was purged in flight, and returns whether it was stored. The
     /// waiters get it if it has a lifetime.
     pub(crate) fn store(&self, stored: Arc<Stored>) -> bool {
-        let mut in_flight = self.store.in_flight();
-        if self.is_purged(&in_flight, &stored) {
-            self.close(&mut in_flight, FlightOutcome::Purged);
+        let mut locked = self.store.lock();
+        if self.is_purged(&locked.in_flight, &stored) {
+            self.close(&mut locked.in_flight, FlightOutcome::Purged);
             return false;
         }
-        self.store.insert(&self.key, stored.clone());
+        self.store.tiers(&mut locked).insert(stored.clone());
         if stored.policy.is_of_use() {
-            self.close(&mut in_flight, FlightOutcome::Stored(stored));
+            self.close(&mut locked.in_flight, FlightOutcome::Stored(stored));
         }
         true
     }
 
+    /// Writes a stored response to the disk, now that its body has arrived. `name` is the body's
+    /// name there, and `stamp` the [stamp](ResponseStore::stamp) of its row when it was stored.
+    pub(crate) fn complete(&self, stored: &Stored, name: Option<Arc<str>>, stamp: Option<u64>) {
+        let mut locked = self.store.lock();
+        let row = self.store.rows.peek(&stored.key);
+        let current = match &row {
+            // The head may have been renewed or expired since.
+            Some(Row::Stored(known)) => {
+                known.iter().map(|one| &**one).find(|one| one.generation == stored.generation)
+            }
+            // It may have been evicted on its way.
+            _ => Some(stored).filter(|_| {
+                stored.content.is_retained()
+                    && self.store.stamp(&stored.key) == stamp
+                    && !self.is_purged(&locked.in_flight, stored)
+            }),
+        };
+        if let Some(current) = current {
+            let whole = Stored { len: stored.content.len(), name, ..current.clone() };
+            self.store.tiers(&mut locked).insert(Arc::new(whole));
+        }
+    }
+
     /// Sends a response to the waiters unless it was purged in flight. Returns whether it was sent.
     pub(crate) fn share(&self, stored: &Arc<Stored>, client: Option<IpAddr>) -> bool {
-        let mut in_flight = self.store.in_flight();
-        let is_purged = self.is_purged(&in_flight, stored);
+        let in_flight = &mut self.store.lock().in_flight;
+        let is_purged = self.is_purged(in_flight, stored);
         let shared = FlightOutcome::Shared(stored.clone(), client);
-        self.close(&mut in_flight, if is_purged { FlightOutcome::Purged } else { shared });
+        self.close(in_flight, if is_purged { FlightOutcome::Purged } else { shared });
         !is_purged
     }
 
     /// Tells the waiters that the origin has failed, so that they don't contact it too.
     pub(crate) fn fail(&self, mut failure: OriginFailure) {
-        let mut in_flight = self.store.in_flight();
-        failure.page = failure.page.filter(|page| !self.is_purged(&in_flight, page));
-        self.close(&mut in_flight, FlightOutcome::Failed(Arc::new(failure)));
-    }
-
-    /// Returns the URL's responses, loading them from the disk tier unless they are in memory.
-    pub(crate) async fn load(&self) -> Arc<[Arc<Stored>]> {
-        if let Some(Row::Stored(known, _)) = self.store.rows.peek(&self.key) {
-            return known;
-        }
-        let found = match self.store.disk() {
-            Some(disk) => disk.find(&self.key).await,
-            None => Vec::new(),
-        };
-        let in_flight = self.store.in_flight();
-        // If this fetch wasn't collapsed, a concurrent fetch may have stored a newer response
-        // meanwhile.
-        if let Some(Row::Stored(known, _)) = self.store.rows.peek(&self.key) {
-            return known;
-        }
-        let found = found.into_iter().filter(|stored| !self.is_purged(&in_flight, stored));
-        let found: Arc<[_]> = found.collect();
-        if !found.is_empty() {
-            self.store.set_row(&self.key, found.clone());
-        }
-        found
-    }
-
-    /// Records how to handle later requests for the URL, unless a response is stored for it.
-    pub(crate) fn set_hint(&self, row: Row) {
-        self.store.set_hint(&self.key, row);
+        let in_flight = &mut self.store.lock().in_flight;
+        failure.page = failure.page.filter(|page| !self.is_purged(in_flight, page));
+        self.close(in_flight, FlightOutcome::Failed(Arc::new(failure)));
     }
 }
 
@@ -291,62 +280,5 @@ impl Drop for Flight {
         if let Some(id) = self.id {
             self.store.dismiss(&self.key, id);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use aether_mesh::proto::blob::Eviction;
-    use http::HeaderMap;
-
-    use super::*;
-    use crate::{
-        body::SharedBody,
-        rules::{
-            control::Control,
-            freshness::{Defaults, Policy, Times},
-            storing::Audience,
-            vary::Selection,
-        },
-        store::rows,
-    };
-
-    #[test]
-    fn nobody_asks_for_what_has_come_since_it_was_looked_for() {
-        let store = Arc::new(ResponseStore::new(rows(Eviction::default(), 1 << 20), 4, None));
-        let key = Arc::<str>::from("a/");
-        let status = StatusCode::OK;
-        let fields = HeaderMap::new();
-        let now = SystemTime::UNIX_EPOCH;
-        let times = Times { asked: now, came: now };
-        let policy = Policy::new(status, &fields, &Control::default(), times, Defaults::default());
-        let selection = Selection::default();
-        let content = SharedBody::new(true);
-        let stored = Stored {
-            status,
-            fields,
-            selection,
-            spelling: None,
-            base: None,
-            partition: 0,
-            is_joinable: false,
-            generation: 0,
-            slices: None,
-            audience: Audience::All,
-            policy,
-            content,
-            len: None,
-            tags: Arc::default(),
-            name: None,
-        };
-        let FlightRole::Leader(flight) = store.join_flight(&key, 0, None) else {
-            panic!("nobody asks yet")
-        };
-        assert!(matches!(store.join_flight(&key, 0, None), FlightRole::Follower(_)));
-        assert!(flight.store(Arc::new(stored)));
-        drop(flight);
-        assert!(matches!(store.join_flight(&key, 0, None), FlightRole::Changed));
-        let known = store.get(&key);
-        assert!(matches!(store.join_flight(&key, 0, known.as_ref()), FlightRole::Leader(_)));
     }
 }

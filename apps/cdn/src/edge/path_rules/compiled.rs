@@ -12,6 +12,7 @@ use crate::{
     rules::{
         addresses::normal,
         control::{CDN_CONTROL, Control},
+        storing::Audience,
     },
 };
 
@@ -50,6 +51,8 @@ pub(in crate::edge) struct CompiledRule {
     pub(super) directives: Option<HeaderValue>,
     /// Whether the rule says `no-store` or `private`, or bypasses the cache.
     pub(super) forbids_sharing: bool,
+    /// The requests among which its lifetime shares a response, if it gives one.
+    pub(super) shares_with: Option<Audience>,
     pub(super) set_headers: HeaderMap,
     pub(super) removed_headers: Vec<HeaderName>,
     pub(super) origin: Option<Upstream>,
@@ -96,6 +99,7 @@ impl CompiledRule {
             conditions: CompiledConditions::new(&rule.conditions)?,
             is_conditional: !rule.conditions.is_empty(),
             directives,
+            shares_with: control.as_ref().and_then(Audience::of_lifetime),
             forbids_sharing: rule.bypasses_cache
                 || control.is_some_and(|control| control.no_store || control.private),
             set_headers,

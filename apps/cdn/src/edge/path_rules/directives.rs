@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, HeaderValue, Response};
 
-use super::{CompiledRule, leaves_its_folder};
+use super::{CompiledRule, leaves_its_folder, set::is_lasting};
 use crate::{
     body::Body,
     clock::clock,
@@ -29,8 +29,7 @@ impl CompiledRule {
             response.headers_mut().insert(CDN_CONTROL, directives);
             return;
         }
-        // A rule's lifetime applies to pages, not to errors or temporarily missing resources.
-        if !matches!(response.status().as_u16(), ..400 | 410) || leaves_its_folder(address) {
+        if !is_lasting(response.status()) || leaves_its_folder(address) {
             return;
         }
         let fields = response.headers_mut();

@@ -2,10 +2,10 @@
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc};
 
-use http::{HeaderMap, HeaderValue, Response, StatusCode, header, request::Parts};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header, request::Parts};
 
 use super::{
-    CompiledRule, Rates, Visit,
+    CompiledRule, Conditions, Rates, Visit,
     fallback::wants_a_page,
     leaves_its_folder,
     pattern::{LoosePath, matches},
@@ -14,7 +14,11 @@ use crate::{
     body::Body,
     cache::text_response,
     origin::{Fallback, Placement, Upstream},
-    rules::addresses::normal,
+    rules::{
+        addresses::normal,
+        control::{CDN_CONTROL, Control},
+        storing::Audience,
+    },
 };
 
 /// All rules of a site, the most specific first.
@@ -142,7 +146,21 @@ impl<'a> ActiveRules<'a> {
         Placement {
             partition: id(controlling) ^ id(self.routing(address)).rotate_left(1),
             is_bypassed,
+            shared_with: None,
         }
+    }
+
+    /// Returns the requests among which a rule's lifetime shares the response.
+    pub(in crate::edge) fn shared_with(self, address: &str) -> Option<Audience> {
+        self.controlling(address)?.shares_with.filter(|_| !leaves_its_folder(address))
+    }
+
+    /// Whether a rule needs the client's address.
+    pub(in crate::edge) fn ask_for_client(self) -> bool {
+        self.set.iter().any(|rule| {
+            let Conditions { clients, not_clients, .. } = &rule.conditions.normal;
+            rule.rate.is_some() || !clients.is_empty() || !not_clients.is_empty()
+        })
     }
 
     /// Returns the page that the cache serves if the request's own is missing.
@@ -192,12 +210,41 @@ impl<'a> ActiveRules<'a> {
         Some(if kept.is_empty() { path.to_owned() } else { format!("{path}?{}", kept.join("&")) })
     }
 
-    pub(in crate::edge) fn change_headers(self, address: &str, fields: &mut HeaderMap) {
+    pub(in crate::edge) fn change_headers(
+        self,
+        address: &str,
+        status: StatusCode,
+        fields: &mut HeaderMap,
+    ) {
+        let is_error = !is_lasting(status);
         for rule in self.matching(address, CompiledRule::changes_headers).into_iter().rev() {
+            // The error would otherwise last in browsers and other caches.
+            let is_spared = |name: &HeaderName| is_error && gives_lifetime(&rule.set_headers, name);
             rule.removed_headers.iter().for_each(|name| _ = fields.remove(name));
-            fields.extend(rule.set_headers.clone());
+            for name in rule.set_headers.keys().filter(|name| !is_spared(name)) {
+                fields.remove(name);
+                rule.set_headers
+                    .get_all(name)
+                    .iter()
+                    .for_each(|value| _ = fields.append(name, value.clone()));
+            }
         }
     }
+}
+
+/// Whether a rule's lifetime applies to a status: to pages, but not to errors or to resources that
+/// are missing for now.
+pub(super) const fn is_lasting(status: StatusCode) -> bool {
+    matches!(status.as_u16(), ..400 | 410)
+}
+
+/// Whether one of these headers lets a cache reuse a response.
+fn gives_lifetime(fields: &HeaderMap, name: &HeaderName) -> bool {
+    if name != header::CACHE_CONTROL && name != CDN_CONTROL && name != "surrogate-control" {
+        return name == header::EXPIRES;
+    }
+    let control = Control::of_header(fields, name);
+    [control.max_age, control.shared_max_age].into_iter().flatten().any(|time| !time.is_zero())
 }
 
 /// Returns a response that is meant for one client.
