@@ -11,7 +11,7 @@
 mod unindexed;
 
 use aether_consensus::{Group, ReadRows, View};
-use aether_ledger_client::{Receipt, Transaction};
+use aether_ledger_client::{Receipt, Transaction, TransactionId};
 
 use crate::{
     error::{CallError, MempoolError},
@@ -74,14 +74,17 @@ pub(crate) async fn find_receipt<A: Application>(
         group.with_local_rows(move |ledger, view, rows| ledger.look_up(view, rows, &request))
     };
     let mut found = look_up().await?;
-    if matches!(found, Lookup::Unindexed(_)) {
+    if matches!(found, Lookup::Unindexed(..)) {
         index::complete(group).await?;
         found = look_up().await?;
     }
     match found {
         Lookup::New => Ok(None),
         Lookup::Applied(receipt) => Ok(Some(receipt)),
-        Lookup::Unindexed(gap) => unindexed::find(group, transaction, gap).await,
+        Lookup::Unindexed(gap, other) => match unindexed::find(group, transaction, gap).await? {
+            None => other.map_or(Ok(None), |id| Err(MempoolError::Other { id }.into())),
+            found => Ok(found),
+        },
         Lookup::Early { next } => Err(Refused::Early { nonce: transaction.nonce, next }.into()),
         Lookup::Refused(error) => Err(error.into()),
     }
@@ -91,8 +94,8 @@ pub(crate) async fn find_receipt<A: Application>(
 enum Lookup {
     New,
     Applied(Receipt),
-    /// It isn't recorded, but this member lacks some records.
-    Unindexed(Gap),
+    /// It isn't recorded, but this member lacks some records. Another call may have its id.
+    Unindexed(Gap, Option<TransactionId>),
     /// A transaction with a lower nonce may still turn out to be the same request.
     Early {
         next: u64,
@@ -113,18 +116,21 @@ impl<A: Application> Ledger<A> {
         {
             return Lookup::Refused(MempoolError::Dear);
         }
-        // A local record may be left from a block that was executed again with another result.
-        let past = records::requests(records, request)
-            .find_map(|past| Some((past, self.receipt(view, &past.id)?)));
-        match past {
-            Some((PastRequest { nonce, fee, id }, receipt)) => {
-                match (Transaction { nonce, fee, ..request.clone() }).id(&self.chain) == id {
-                    true => Lookup::Applied(receipt),
-                    false => Lookup::Refused(MempoolError::Other { id }),
-                }
+        // A member that lacked records may have let a second call have the id. Each of the two must
+        // find its own receipt, since whoever is refused pays again under another id.
+        let mut other = None;
+        for PastRequest { nonce, fee, id } in records::requests(records, request) {
+            // A local record may be left from a block that was executed again with another result.
+            let Some(receipt) = self.receipt(view, &id) else { continue };
+            if (Transaction { nonce, fee, ..request.clone() }).id(&self.chain) == id {
+                return Lookup::Applied(receipt);
             }
-            None if next == 0 => Lookup::New,
-            None => records::top_gap(records, view.height()).map_or(Lookup::New, Lookup::Unindexed),
+            other.get_or_insert(id);
+        }
+        match (records::top_gap(records, view.height()).filter(|_| next > 0), other) {
+            (Some(gap), _) => Lookup::Unindexed(gap, other),
+            (None, Some(id)) => Lookup::Refused(MempoolError::Other { id }),
+            (None, None) => Lookup::New,
         }
     }
 }

@@ -137,6 +137,14 @@ async fn a_request_is_taken_only_if_it_can_be_said_that_it_is_new() {
     // Submitted with `submit` rather than `submit_once`, a request is an ordinary transaction.
     mempool.submit(request(1, 1)).await.unwrap().wait().await.unwrap();
     assert_eq!(account(&group, 2).await.coins, 10);
+    // If two calls have come by one id, each finds its own receipt.
+    let mut other = Transaction::new(&group.id(), Signers::one(key.public()), 2, &pay(3, 7)).unwrap();
+    other.request(&id("tea"));
+    other.fee = 1;
+    other.sign(&group.id(), &key).unwrap();
+    let receipt = mempool.submit(other.clone()).await.unwrap().wait().await.unwrap();
+    assert_eq!(mempool.find_request(&other).await.unwrap(), Some(receipt));
+    assert_eq!(mempool.find_request(&request(3, 1)).await.unwrap(), Some(paid));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -132,7 +132,8 @@ pub struct ExpelArgs {
 pub struct LeaveArgs {
     #[command(flatten)]
     pub(super) target: GroupArgs,
-    /// Leave even if the other members depend on this node's vote
+    /// Leave even if the other members depend on this node's vote, or it has the last copy of old
+    /// blocks
     #[arg(long)]
     pub(super) force: bool,
 }

@@ -203,23 +203,22 @@ impl GroupEntry {
         Some(next)
     }
 
-    /// Checks that no other validator relies on this node's vote.
+    pub(super) async fn has_last_copy(&self) -> bool {
+        self.health().await.is_some_and(|health| health.history.is_last_copy)
+    }
+
+    /// Checks that no other member relies on this node's vote, or on its old blocks.
     pub(super) async fn check_not_needed(&self) -> Result<(), GroupsError> {
         let State::Open { application, member, .. } = &self.state else { return Ok(()) };
+        let name = self.name().to_owned();
+        let kind = application.kind();
+        let has_last_copy = self.has_last_copy().await;
         match member.status().await {
             Ok(status) if status.place.is_some() && status.validators.len() > 1 => {
-                Err(GroupsError::Needed {
-                    name: self.name().to_owned(),
-                    kind: application.kind(),
-                    removal_commands: application.removal_commands(),
-                })
+                let removal_commands = application.removal_commands();
+                Err(GroupsError::Needed { name, kind, removal_commands, has_last_copy })
             }
-            _ if self.health().await.is_some_and(|health| health.history.is_last_copy) => {
-                Err(GroupsError::LastCopy {
-                    name: self.name().to_owned(),
-                    kind: application.kind(),
-                })
-            }
+            _ if has_last_copy => Err(GroupsError::LastCopy { name, kind }),
             _ => Ok(()),
         }
     }

@@ -12,7 +12,8 @@ use crate::findings::{limited, problem};
 const LAST_COPY: &str = "this node has old blocks that no linked member has";
 const COPY_BLOCKS: &str =
     "keep its disk until another member with `groups.archive = true` has fetched them";
-const FIND_BLOCKS: &str = "start or upgrade a member that has them, or restore its backup";
+const FIND_BLOCKS: &str = "start or upgrade a member that has them, or restore its backup; two \
+                           followers exchange no blocks, so elect one of them for a while";
 
 /// Returns why a condition keeps the node from being ready, if it does. The reason has no names,
 /// because the probe is unauthenticated.

@@ -60,8 +60,10 @@ async fn the_last_copy_of_the_history_may_not_leave_until_another_archive_has_it
     age(&validator, &key).await;
     let doctor = |node: &Node| stdout(&output(&mut node.aether(&["doctor"])));
     until("a warning", || async { doctor(&archive).contains("no linked member has") }).await;
-    let refused = failure(&run(&archive, &["leave", "coins"]), 1);
-    assert!(refused.contains("old blocks"), "{refused}");
+    for command in [&["leave", "coins"][..], &["resync", "coins", "--force"]] {
+        let refused = failure(&run(&archive, command), 1);
+        assert!(refused.contains("old blocks"), "{refused}");
+    }
     let drain = |flags: &[&str]| output(&mut archive.aether(&[&["drain"], flags].concat()));
     assert!(stderr(&drain(&[])).contains("keep its disk"));
     failure(&drain(&["--leave", "--timeout", "1s"]), 4);

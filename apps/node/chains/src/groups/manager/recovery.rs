@@ -90,14 +90,17 @@ impl Groups {
                 next: entry.next_step().unwrap_or_default(),
             });
         };
-        if !force
-            && let Ok(member) = entry.member()
+        if let Ok(member) = entry.member()
             && member
                 .progress()
                 .await
                 .is_ok_and(|progress| progress.halt.is_none() && !progress.is_disputed)
         {
-            return Err(GroupsError::NotHalted { name });
+            if entry.has_last_copy().await {
+                return Err(GroupsError::LastCopy { name, kind: entry.kind() });
+            } else if !force {
+                return Err(GroupsError::NotHalted { name });
+            }
         }
         let node = self.node().clone();
         let resync = async move { Ok(aether_consensus::resync(&node, &genesis).await?) };
