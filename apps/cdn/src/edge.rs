@@ -6,7 +6,8 @@
 //! - `embedded.rs`: opening an edge with one call.
 //! - `origin.rs`: request handling before and after the cache.
 //! - `claims.rs`, `sharing.rs`: fetching responses from other edges.
-//! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that edges exchange every second.
+//! - `service.rs`: what a node's edges share: their calls, links and heartbeats.
+//! - `peers.rs`, `roster.rs`, `writes.rs`: the reports that a site's edges exchange.
 //! - `introductions.rs`: recognizing a new edge before its row has arrived.
 //! - `known_edges.rs`: the other edges, as far as a restart or a ticket needs them.
 //! - `readiness.rs`, `status.rs`, `checks.rs`: whether each edge is able to serve.
@@ -38,6 +39,7 @@ mod purging;
 mod readiness;
 mod roster;
 mod rule_changes;
+mod service;
 mod settings;
 mod sharing;
 mod state;
@@ -52,12 +54,13 @@ use std::{
 };
 
 use aether_crdt::{Map, Space};
-use aether_mesh::{Client, Node, PeerId, ServiceHandle};
+use aether_mesh::{Node, PeerId, services::CallBuilder};
 use aether_store::Keyspace;
 use aether_task::JoinSet;
 use futures::future::join_all;
 use http::HeaderValue;
-use tokio::sync::{Notify, watch};
+use serde::Serialize;
+use tokio::sync::watch;
 use tracing::Instrument as _;
 
 #[cfg(feature = "hosting")]
@@ -71,7 +74,7 @@ use self::{
     following::Hearing,
     origin::{OwnOrigin, SiteOrigin},
     path_rules::{Rates, RuleSet},
-    sharing::Links,
+    service::{EdgeService, Registration},
     state::{Record, State},
 };
 pub use self::{
@@ -110,7 +113,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// edge receives them, even after a partition. An edge that has acknowledged a purge serves no
 /// matching response stored before the purge.
 ///
-/// **Readiness.** An edge tells the others every second what [keeps it from serving](Obstacle), and
+/// **Readiness.** An edge tells the others at once what [keeps it from serving](Obstacle), and
 /// the [roster](Self::roster) shows that.
 ///
 /// **Trust.** Edges trust each other to relay the origin's responses. They trust only nodes with
@@ -132,19 +135,15 @@ pub struct Edge {
 /// that, the edge hears no purges, and so serves without its cache.
 #[derive(Debug)]
 pub struct EdgeGuard {
-    _service: ServiceHandle,
+    registration: Registration,
     _tasks: JoinSet<()>,
-    /// The task that sends responses to other edges, and its stop signal.
-    sharing: (JoinSet<()>, watch::Sender<bool>),
 }
 
 impl EdgeGuard {
     /// Stops the edge after finishing the bodies that other edges are reading from it. That can
     /// take as long as the origin takes to send them, so apply a timeout.
     pub async fn stop(self) {
-        let (task, is_stopping) = self.sharing;
-        is_stopping.send_replace(true);
-        task.join_all().await;
+        self.registration.stop().await;
     }
 }
 
@@ -152,10 +151,10 @@ struct Inner {
     node: Node,
     /// The site's space. The handle is replaced if the space is closed and reopened.
     space: Mutex<Space>,
-    /// The service name under which edges call each other. It is also the prefix of all the site's
-    /// cache keys, regardless of the host in the client's request.
-    service: String,
-    client: Client,
+    /// The site's name among edges. It begins all the site's cache keys, whichever host a client
+    /// names.
+    site: String,
+    service: Arc<EdgeService>,
     /// A random id that distinguishes this run of the edge from earlier ones.
     incarnation: u64,
     /// The partner ticket, if this is a partner's edge.
@@ -178,12 +177,11 @@ struct Inner {
     warnings: Warnings,
     /// Notifies waiters of state changes.
     updates: watch::Sender<()>,
-    /// Triggers an immediate poll of the other edges.
-    poll_now: Notify,
+    /// Each body that another edge is reading from this one has a receiver.
+    lent_bodies: watch::Sender<()>,
     /// Held while this edge changes the site.
     publishing: tokio::sync::Mutex<()>,
     applying: Mutex<()>,
-    links: Links,
     checks: Checks,
     /// The other edges that this one knew when it last ran, by site.
     known_edges: Keyspace,
@@ -232,12 +230,13 @@ impl Edge {
             Some(ticket) => ticket.site().to_owned(),
             None => space.id().to_string()[..32].to_owned(),
         };
-        let service = format!("cdn.{id}");
+        let site = format!("cdn.{id}");
+        let (service, running) = EdgeService::of(node).await?;
         let inner = Inner {
             node: node.clone(),
             space: Mutex::new(space.clone()),
-            client: node.client(&service),
-            loop_mark: LoopMark(claims::short_hash(service.as_bytes())),
+            loop_mark: LoopMark(claims::short_hash(site.as_bytes())),
+            site,
             service,
             incarnation: generation(),
             partner,
@@ -252,10 +251,9 @@ impl Edge {
             is_behind: AtomicBool::default(),
             warnings: Warnings { stopped: Once::new(), no_client: Once::new() },
             updates: watch::Sender::new(()),
-            poll_now: Notify::new(),
+            lent_bodies: watch::Sender::new(()),
             publishing: tokio::sync::Mutex::default(),
             applying: Mutex::default(),
-            links: Links::default(),
             checks: Checks::default(),
             known_edges: node.store().keyspace("cdn-edges")?,
             applied_purges: node.store().keyspace("cdn-purges")?,
@@ -273,27 +271,15 @@ impl Edge {
             edge.records().put(&own, &Record::Edge).await?;
             edge.apply(own, Record::Edge);
         }
-        let service = node.serve(&edge.inner.service, edge.service()).await?;
-        let mut sharing = JoinSet::new();
-        let (is_stopping, stopping) = watch::channel(false);
-        match node.accept_streams_when_free(&edge.inner.service).await {
-            Ok(streams) => drop(sharing.spawn(edge.clone().share(streams, stopping))),
-            Err(error) => {
-                tracing::warn!(
-                    %error,
-                    "failed to accept streams: cached responses will not be shared with other edges"
-                )
-            }
-        }
+        let registration = edge.inner.service.register(&edge, running)?;
         let mut tasks = JoinSet::new();
-        let span = tracing::info_span!(parent: None, "edge", service = edge.inner.service);
+        let span = tracing::info_span!(parent: None, "edge", site = edge.inner.site);
         let following = edge.clone().apply_changes(changes, Hearing(edge.clone()));
         tasks.spawn(following.instrument(span.clone()));
         tasks.spawn(edge.clone().warn_of_rival().instrument(span.clone()));
         tasks.spawn(edge.clone().keep_copies().instrument(span.clone()));
-        tasks.spawn(edge.clone().keep_checking_origins().instrument(span.clone()));
-        tasks.spawn(edge.clone().poll_peers().instrument(span));
-        Ok((edge, EdgeGuard { _service: service, _tasks: tasks, sharing: (sharing, is_stopping) }))
+        tasks.spawn(edge.clone().keep_checking_origins().instrument(span));
+        Ok((edge, EdgeGuard { registration, _tasks: tasks }))
     }
 
     /// Returns this edge's cache.
@@ -304,7 +290,7 @@ impl Edge {
     /// Returns the site's internal host name, which replaces the host in client requests. Pass it
     /// to [`serve`](crate::serve).
     pub fn host(&self) -> HeaderValue {
-        self.inner.service.parse().expect("the service name is a valid header value")
+        self.inner.site.parse().expect("the site's name is a valid header value")
     }
 
     /// Returns this edge's traffic statistics for the site.
@@ -313,25 +299,29 @@ impl Edge {
     }
 
     /// Returns the number of edges currently serving the site, including this one.
+    #[expect(clippy::unused_async, reason = "programs await it")]
     pub async fn edges(&self) -> usize {
-        let listed = self.peers().await;
+        let listed = self.peers();
         let state = self.state();
         1 + listed.iter().filter(|peer| state.roster.answers(peer)).count()
     }
 
     /// Returns the other edges that the mesh lists as live, and that belong to the site.
-    async fn peers(&self) -> Vec<PeerId> {
-        let mut all = self.instances().await;
+    fn peers(&self) -> Vec<PeerId> {
+        let mut all = self.inner.service.directory().serving(&self.inner.site);
         let state = self.state();
         all.retain(|peer| state.is_member(peer));
         all
     }
 
-    /// Returns the other nodes that advertise the site's service. Any node can, so they are
-    /// untrusted.
-    async fn instances(&self) -> Vec<PeerId> {
-        let all = self.inner.client.instances().await.unwrap_or_default();
-        all.into_iter().map(|one| one.peer).filter(|peer| *peer != self.inner.node.id()).collect()
+    /// Calls an endpoint of the site's edge at another node.
+    fn call<R>(&self, peer: &PeerId, endpoint: &str, arguments: &impl Serialize) -> CallBuilder<R> {
+        self.inner.service.call((peer, &self.inner.site), endpoint, arguments)
+    }
+
+    /// Has this edge's news told to the others at once.
+    fn wake(&self) {
+        self.inner.service.wake(&self.inner.site);
     }
 
     /// Returns the site's source, if this edge knows it.
@@ -401,18 +391,15 @@ impl Edge {
             return Err(EdgeError::Path { path: path.to_owned() });
         }
         let ask = async |peer: PeerId| {
-            let call = self.inner.client.call::<Explanation>("explain", &path).peer(&peer);
+            let call = self.call::<Explanation>(&peer, "explain", &path);
             (peer, call.deadline(PEER_TIMEOUT).idempotent().await.ok())
         };
         let own = (self.inner.node.id(), Some(self.explain_here(path).await));
-        Ok([own]
-            .into_iter()
-            .chain(join_all(self.peers().await.into_iter().map(ask)).await)
-            .collect())
+        Ok([own].into_iter().chain(join_all(self.peers().into_iter().map(ask)).await).collect())
     }
 
     async fn explain_here(&self, path: &str) -> Explanation {
-        self.inner.cache.explain(&format!("{}{}", self.inner.service, self.stored_as(path))).await
+        self.inner.cache.explain(&format!("{}{}", self.inner.site, self.stored_as(path))).await
     }
 
     /// Returns a path and query without the parameters that the rules ignore.
@@ -423,6 +410,6 @@ impl Edge {
 
 impl fmt::Debug for Edge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Edge({}, {:?})", self.inner.service, self.inner.cache)
+        write!(f, "Edge({}, {:?})", self.inner.site, self.inner.cache)
     }
 }

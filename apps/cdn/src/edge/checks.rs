@@ -1,8 +1,15 @@
 //! Finding out which origin servers this edge can reach, also while it has no visitors.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
 
-use futures::future::join_all;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared, join_all},
+};
 use tokio::time::{sleep, timeout};
 
 use super::{Edge, SiteOrigin, Source, origin::ORIGIN_TIMEOUT};
@@ -22,12 +29,52 @@ const MAX_FAILURES: u32 = 2;
 /// Maximum number of rules' origin servers that are checked.
 const MAX_RULE_ORIGINS: usize = 32;
 
+/// A probe of a server, and when it began. It fails with its root cause.
+type Probe = (Instant, Shared<BoxFuture<'static, Result<(), String>>>);
+
+/// The latest probe of each server. The sites of a node that have the same server share it.
+#[derive(Default)]
+pub(super) struct Probes(Mutex<BTreeMap<String, Probe>>);
+
+impl Probes {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Probe>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a recent probe that began after `last`, or else a new one.
+    fn get(&self, url: &str, server: &Upstream, last: Option<Instant>) -> Probe {
+        let mut probes = self.lock();
+        let is_usable = |(began, _): &&Probe| Some(*began) > last && began.elapsed() < INTERVAL / 2;
+        // This site's own requests may show more than another's probe.
+        if let Some(probe) = probes.get(url).filter(is_usable).filter(|_| !server.has_failed_last())
+        {
+            return probe.clone();
+        }
+        let server = server.clone();
+        let probing = async move {
+            server.probe().await.map_err(|error| {
+                let causes = std::iter::successors(error.source(), |cause| cause.source());
+                causes.last().map_or_else(|| error.to_string(), ToString::to_string)
+            })
+        };
+        let probe = (instant(), probing.boxed().shared());
+        probes.insert(url.to_owned(), probe.clone());
+        probe
+    }
+
+    pub(super) fn sweep(&self) {
+        self.lock().retain(|_, (began, _)| began.elapsed() < INTERVAL / 2);
+    }
+}
+
 /// The checks of one server.
 struct Check {
     server: Upstream,
     failures: u32,
     /// How long the last successful check took.
     took: Option<Duration>,
+    /// When the last probe began.
+    probed: Option<Instant>,
 }
 
 impl Check {
@@ -35,21 +82,20 @@ impl Check {
         self.failures >= if self.took.is_some() { MAX_FAILURES } else { 1 }
     }
 
-    async fn run(&mut self) {
+    async fn run(&mut self, url: &str, probes: &Probes) {
         // A slow link must get its chance, but a server that has gone must be noticed soon.
         let usual = (self.took.unwrap_or_default() * 3).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
         let limit = if self.has_failed() { MAX_TIMEOUT } else { usual };
         let started = instant();
-        let error = match timeout(limit, self.server.probe()).await {
+        let (began, probe) = probes.get(url, &self.server, self.probed);
+        self.probed = Some(began);
+        let error = match timeout(limit, probe).await {
             Ok(Ok(())) => {
                 self.failures = 0;
                 self.took = Some(started.elapsed());
                 return;
             }
-            Ok(Err(error)) => {
-                let causes = std::iter::successors(error.source(), |cause| cause.source());
-                causes.last().map_or_else(|| error.to_string(), ToString::to_string)
-            }
+            Ok(Err(error)) => error,
             Err(_) => format!("no answer within {} s", limit.as_secs()),
         };
         let had_failed = self.has_failed();
@@ -91,13 +137,18 @@ impl Edge {
                 (Some(_), None) => {}
                 (None, server) => {
                     let server = server.or_else(|| Upstream::new(&url, ORIGIN_TIMEOUT).ok());
-                    let check = server.map(|server| Check { server, failures: 0, took: None });
+                    let check = server.map(|server| Check {
+                        server,
+                        failures: 0,
+                        took: None,
+                        probed: None,
+                    });
                     checks.extend(check.map(|check| (url, check)));
                 }
             }
         }
         let run = async |(url, check): (&String, &mut Check)| {
-            check.run().await;
+            check.run(url, &self.inner.service.probes).await;
             self.set_reachable(url, !check.has_failed());
         };
         join_all(checks.iter_mut().map(run)).await;
@@ -113,7 +164,7 @@ impl Edge {
             true => unreachable.retain(|known| known != url),
             false => unreachable.push(url.clone()),
         }
-        self.inner.poll_now.notify_one();
+        self.wake();
     }
 
     /// Checks the origin servers for as long as this edge runs.

@@ -5,6 +5,8 @@
 //! none. An edge waits only for fetches that were claimed earlier, so waits can't form a cycle. A
 //! lost claim only costs an extra fetch.
 
+use std::{collections::BTreeSet, sync::Arc};
+
 use aether_core::Domain;
 use aether_mesh::PeerId;
 use lru::LruCache;
@@ -13,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::store::FlightId;
 
 const RANK: Domain = Domain::new("aether 2026-12 cdn rank v2");
-/// The number of URLs and slices whose claims are remembered, at about 300 bytes each.
+/// The number of URLs and slices whose claims are remembered, at about 120 bytes each.
 const MAX_CLAIMED: usize = 100_000;
 /// Maximum number of edges recorded per URL or slice. A cache miss queries at most this many edges.
 const MAX_HOLDERS: usize = 3;
@@ -48,39 +50,61 @@ impl Claim {
 /// An edge that has claimed a URL, and the id of its fetch.
 pub(super) type Holder = (PeerId, FlightId);
 
-/// The edges that most recently claimed each URL and slice, newest first.
-pub(super) struct Claims(LruCache<(u64, Option<u64>), Vec<Holder>>);
+/// A site, a URL and the offset of a slice.
+type Subject = (u64, u64, Option<u64>);
+type KeptHolder = (Arc<PeerId>, FlightId);
+
+/// The edges that most recently claimed each URL and slice of a node's sites, newest first.
+pub(super) struct Claims {
+    holders: LruCache<Subject, Box<[KeptHolder]>>,
+    /// The ids in `holders`, each of which would take more than the rest of an entry.
+    edges: BTreeSet<Arc<PeerId>>,
+}
 
 impl Default for Claims {
     fn default() -> Self {
-        Self(LruCache::unbounded())
+        Self { holders: LruCache::unbounded(), edges: BTreeSet::new() }
     }
 }
 
 impl Claims {
-    /// Returns the edges that `asker` should ask, in order.
-    pub(super) fn holders(&self, asker: PeerId, claim: Claim) -> Vec<Holder> {
-        let of = |slice| self.0.peek(&(claim.url, slice)).into_iter().flatten();
+    /// Returns the edges that `asker` should ask, in order. Later askers are sent to it, if it
+    /// `is_holder`.
+    pub(super) fn claim(
+        &mut self,
+        site: u64,
+        asker: PeerId,
+        claim: Claim,
+        is_holder: bool,
+    ) -> Vec<Holder> {
+        let of = |slice| self.holders.peek(&(site, claim.url, slice)).into_iter().flatten();
         // The first edge to fetch a large file stores its slices without claiming them.
         let of_file = of(None).rev().filter(|_| claim.slice.is_some());
         let mut holders: Vec<Holder> = Vec::new();
-        for holder in of(claim.slice).chain(of_file) {
-            if holder.0 != asker && holders.iter().all(|(known, _)| *known != holder.0) {
-                holders.push(*holder);
+        for (peer, flight) in of(claim.slice).chain(of_file) {
+            if **peer != asker && holders.iter().all(|(known, _)| *known != **peer) {
+                holders.push((**peer, *flight));
             }
         }
         holders.truncate(MAX_HOLDERS);
+        if is_holder {
+            self.record((site, claim.url, claim.slice), asker, claim.flight);
+        }
         holders
     }
 
-    pub(super) fn record(&mut self, asker: PeerId, claim: Claim) {
-        let holders = self.0.get_or_insert_mut((claim.url, claim.slice), Vec::new);
-        holders.retain(|(known, _)| *known != asker);
-        holders.truncate(MAX_HOLDERS - 1);
-        holders.reserve_exact(1);
-        holders.insert(0, (asker, claim.flight));
-        if self.0.len() > MAX_CLAIMED {
-            self.0.pop_lru();
+    fn record(&mut self, subject: Subject, asker: PeerId, flight: FlightId) {
+        let asker = self.edges.get(&asker).cloned().unwrap_or_else(|| {
+            self.edges.retain(|edge| Arc::strong_count(edge) > 1);
+            Arc::new(asker)
+        });
+        self.edges.insert(Arc::clone(&asker));
+        let others = self.holders.pop(&subject).into_iter().flatten();
+        let others = others.filter(|(known, _)| *known != asker).take(MAX_HOLDERS - 1);
+        let all = std::iter::once((Arc::clone(&asker), flight)).chain(others).collect();
+        self.holders.put(subject, all);
+        if self.holders.len() > MAX_CLAIMED {
+            self.holders.pop_lru();
         }
     }
 }
@@ -95,9 +119,7 @@ mod tests {
         let mut claims = Claims::default();
         let mut claim = |asker, slice, flight| {
             let claim = Claim { url: 7, slice, flight };
-            let holders = claims.holders(asker, claim);
-            claims.record(asker, claim);
-            holders
+            claims.claim(0, asker, claim, true)
         };
         assert_eq!(claim(a, None, 1), []);
         assert_eq!(claim(b, None, 2), [(a, 1)]);

@@ -111,7 +111,7 @@ impl Edge {
 
     /// Returns the name under which this site's folders are pinned.
     fn pin_name(&self) -> String {
-        self.inner.service.replace('.', "-").to_ascii_lowercase()
+        self.inner.site.replace('.', "-").to_ascii_lowercase()
     }
 
     /// Keeps copies of the wanted folders and releases the others, for as long as this edge runs.
@@ -174,7 +174,7 @@ impl Edge {
                 false => self.state().copies.stalled.insert(root),
             };
             if is_news {
-                self.inner.poll_now.notify_one();
+                self.wake();
             }
             let has_settled = has_passed && copy == Some(CopyState::TooLarge);
             sleep(if has_settled { CHECK_INTERVAL } else { RETRY_INTERVAL }).await;
@@ -194,7 +194,7 @@ impl Edge {
         let mut state = self.state();
         if let Some(known) = state.copies.states.get_mut(&root).filter(|known| **known != new) {
             *known = new;
-            self.inner.poll_now.notify_one();
+            self.wake();
         }
     }
 

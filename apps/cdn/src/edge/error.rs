@@ -6,7 +6,7 @@ use aether_crdt::{LookupError, OpenError, StartError, WriteError};
 use aether_mesh::{Closed, ServeError, blobs::AddError};
 use aether_store::{KeyspaceError, ReadError};
 
-use super::settings::MAX_PAGE;
+use super::{service::directory::MAX_SITES, settings::MAX_PAGE};
 use crate::{disk::DiskError, origin::UpstreamError};
 
 /// An error serving or configuring a site.
@@ -141,6 +141,9 @@ pub enum EdgeError {
         /// What is wrong, and what is expected.
         reason: String,
     },
+    /// The node has as many sites as it may.
+    #[error("too many sites: a node has at most {MAX_SITES}; serve the rest from other nodes")]
+    TooManySites,
     /// The node's spaces can't be opened.
     #[error("failed to open the node's spaces: if the program has them open, pass them to `Embed`")]
     Spaces(#[from] StartError),

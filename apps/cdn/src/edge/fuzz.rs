@@ -10,6 +10,7 @@ use super::{
     claims::{Claim, Holder},
     path_rules::{CompiledRule, RuleSet, leaves_its_folder},
     peers::Report,
+    service::directory::Heartbeat,
     sharing::{self, OFFER},
     state::Record,
 };
@@ -34,6 +35,7 @@ fn round_trip<T: Serialize + DeserializeOwned>(data: &[u8]) -> Option<T> {
 /// Decodes the calls and offers between edges, a site's records, and a partner's ticket.
 pub fn edge(data: &[u8]) {
     round_trip::<Report>(data);
+    round_trip::<Heartbeat>(data);
     round_trip::<Claim>(data);
     round_trip::<Vec<Holder>>(data);
     round_trip::<Explanation>(data);

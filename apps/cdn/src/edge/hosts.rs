@@ -3,14 +3,12 @@
 
 use std::time::Duration;
 
-use aether_mesh::{Call, CallFailed, Failure as Refusal, PeerId, services::Code};
+use aether_mesh::{CallFailed, Failure as Refusal, PeerId, services::Code};
 use ciborium::Value;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Edge, state::State};
-
-pub(super) const ENDPOINT: &str = "host";
+use super::{Edge, service::endpoints::NO_ENDPOINT, state::State};
 
 /// How long a host has to reply.
 pub(crate) const HOST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -81,10 +79,13 @@ impl Edge {
         peer: PeerId,
         request: &impl Serialize,
     ) -> Result<R, NoReply> {
-        let call = self.inner.client.call::<Option<R>>(ENDPOINT, request);
-        match call.peer(&peer).deadline(HOST_TIMEOUT).await {
+        let call = self.call::<Option<R>>(&peer, "host", request);
+        match call.deadline(HOST_TIMEOUT).await {
             Ok(reply) => reply.ok_or(NoReply::Starting),
             Err(CallFailed::Refused(error)) if error.code == Code::NotFound => {
+                Err(NoReply::EarlierRelease)
+            }
+            Err(CallFailed::Service(refusal)) if refusal.code == NO_ENDPOINT => {
                 Err(NoReply::EarlierRelease)
             }
             Err(error) => {
@@ -94,15 +95,19 @@ impl Edge {
         }
     }
 
-    pub(super) async fn on_host_call(self, call: Call<Value>) -> Result<Option<Value>, Refusal> {
+    pub(super) async fn on_host_call(
+        self,
+        peer: PeerId,
+        request: Value,
+    ) -> Result<Option<Value>, Refusal> {
         let refused = || Refusal::new(2, "request rejected by the edge's host");
         let (caller, queue) = {
             let state = self.state();
-            (self.role(&state, &call.caller).ok_or_else(refused)?, state.host_calls.clone())
+            (self.role(&state, &peer).ok_or_else(refused)?, state.host_calls.clone())
         };
         let Some(queue) = queue else { return Ok(None) };
         let (reply, replied) = oneshot::channel();
-        let call = HostCall { edge: self, caller, request: call.value, reply };
+        let call = HostCall { edge: self, caller, request, reply };
         queue.send(call).await.map_err(|_| refused())?;
         replied.await.map(Some).map_err(|_| refused())
     }

@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
-use aether_mesh::{Multiaddr, PeerId};
+use aether_mesh::{Multiaddr, Node, PeerId};
 use aether_store::{Batch, Durability};
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::{Edge, EdgeError, EdgeState, Location, PEER_TIMEOUT};
+use super::{
+    Edge, EdgeError, EdgeState, Location, PEER_TIMEOUT,
+    service::{NAME, endpoints::RIVAL},
+};
 use crate::clock::instant;
 
 /// Maximum number of an edge's addresses at which the others look for it.
@@ -17,7 +20,7 @@ const MAX_ADDRESSES: usize = 4;
 const MAX_SOUGHT: usize = 64;
 /// Maximum number of other sites' edges that are asked for their names.
 const MAX_STRANGERS: usize = 16;
-/// Interval at which a site's only edge asks them.
+/// The first interval at which a site's only edge asks them. It doubles each time.
 const RIVAL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the port of an address such as `/ip4/192.0.2.1/tcp/4001`.
@@ -25,11 +28,29 @@ fn port(address: &str) -> Option<&str> {
     address.split('/').nth(4)
 }
 
+/// Returns the mesh addresses at which a node would listen even after losing its data.
+pub(super) async fn fixed_addresses(node: &Node) -> Vec<Multiaddr> {
+    let listen: Vec<_> = node.config().listen.iter().map(ToString::to_string).collect();
+    let ports: Vec<_> =
+        listen.iter().filter_map(|one| port(one)).filter(|port| *port != "0").collect();
+    if ports.is_empty() {
+        return Vec::new();
+    }
+    let without_id = |address: &Multiaddr| {
+        let text = address.to_string();
+        let (front, _) = text.rsplit_once("/p2p/")?;
+        let is_fixed = ports.contains(&port(front)?) && !front.contains("/p2p/");
+        front.parse().ok().filter(|_| is_fixed)
+    };
+    let addresses = node.addresses().await.unwrap_or_default();
+    addresses.iter().filter_map(without_id).take(MAX_ADDRESSES).collect()
+}
+
 impl Edge {
     /// Puts the edges that this one knew when it stopped into its roster. So an edge that starts
     /// while it is cut off doesn't take itself for the whole site.
     pub(super) fn recall_edges(&self) -> Result<(), EdgeError> {
-        let row = self.inner.known_edges.get(self.inner.service.as_bytes())?;
+        let row = self.inner.known_edges.get(self.inner.site.as_bytes())?;
         let edges: Option<Vec<(PeerId, Location)>> =
             row.and_then(|row| ciborium::from_reader(&row[..]).ok());
         let mut state = self.state();
@@ -49,31 +70,11 @@ impl Edge {
         let mut row = Vec::new();
         if edges != state.remembered && ciborium::into_writer(&edges, &mut row).is_ok() {
             let mut batch = Batch::new();
-            batch.put(&self.inner.known_edges, self.inner.service.clone(), &row);
+            batch.put(&self.inner.known_edges, self.inner.site.clone(), &row);
             if self.inner.node.store().try_commit(batch, Durability::Buffered).is_ok() {
                 state.remembered = edges;
             }
         }
-    }
-
-    /// Notes the mesh addresses at which this edge would listen even after losing its data.
-    pub(super) async fn note_fixed_addresses(&self) {
-        let node = &self.inner.node;
-        let listen: Vec<_> = node.config().listen.iter().map(ToString::to_string).collect();
-        let ports: Vec<_> =
-            listen.iter().filter_map(|one| port(one)).filter(|port| *port != "0").collect();
-        if ports.is_empty() {
-            return;
-        }
-        let without_id = |address: &Multiaddr| {
-            let text = address.to_string();
-            let (front, _) = text.rsplit_once("/p2p/")?;
-            let is_fixed = ports.contains(&port(front)?) && !front.contains("/p2p/");
-            front.parse().ok().filter(|_| is_fixed)
-        };
-        let addresses = node.addresses().await.unwrap_or_default();
-        let fixed = addresses.iter().filter_map(without_id).take(MAX_ADDRESSES);
-        self.state().presence.fixed_addresses = fixed.collect();
     }
 
     /// Has the mesh dial whoever listens where a lost edge did. An edge that has lost its data
@@ -103,11 +104,21 @@ impl Edge {
         let names = self.names();
         let node = &self.inner.node;
         let mut strangers = node.services().await.ok().filter(|_| !names.is_empty())?;
-        strangers
-            .retain(|one| one.service.starts_with("cdn.") && one.service != self.inner.service);
-        strangers.retain(|one| one.peer != node.id());
+        let site = &self.inner.site;
+        let current: Vec<_> = self.inner.service.directory().listed().collect();
+        strangers.retain(|one| match current.contains(&one.peer) {
+            true => one.service == NAME,
+            // In earlier releases, each site is a service.
+            false => {
+                one.service.starts_with("cdn.") && one.service != *site && one.peer != node.id()
+            }
+        });
         let asked = strangers.iter().take(MAX_STRANGERS).map(async |one| {
-            let call = node.client(&one.service).call::<Option<String>>("serves", &names);
+            let client = node.client(&one.service);
+            let call = match one.service == NAME {
+                true => client.call::<Option<String>>(RIVAL, &(site, &names)),
+                false => client.call("serves", &names),
+            };
             let name = call.peer(&one.peer).deadline(PEER_TIMEOUT / 2).await.ok()??;
             names.contains(&name).then_some((one.peer, name))
         });
@@ -116,6 +127,7 @@ impl Edge {
 
     /// Logs a [rival](Self::rival) of a site that has never had a second edge.
     pub(super) async fn warn_of_rival(self) {
+        let mut pause = RIVAL_INTERVAL;
         while self.state().edges.len() == 1 && !self.is_partner() {
             if let Some((peer, name)) = self.rival().await {
                 return tracing::warn!(
@@ -124,15 +136,20 @@ impl Edge {
                      restart it with that site's ticket"
                 );
             }
-            sleep(RIVAL_INTERVAL).await;
+            sleep(pause).await;
+            pause = pause.saturating_mul(2);
         }
     }
 
-    /// Returns the first of these names that is in this edge's settings.
-    pub(super) fn first_served(&self, mut names: Vec<String>) -> Option<String> {
+    /// Returns the first of these sorted names that is in this edge's settings.
+    pub(super) fn first_served(&self, names: &[String]) -> Option<String> {
         let listed = &self.state().presence.names.listed;
-        names.retain(|name| listed.get(name).is_some_and(|state| state.is_own));
-        names.into_iter().next()
+        let mut own = listed.iter().filter(|(_, state)| state.is_own).map(|(name, _)| name);
+        match listed.len() < names.len() {
+            true => own.find(|name| names.binary_search(name).is_ok()),
+            false => names.iter().find(|name| listed.get(*name).is_some_and(|state| state.is_own)),
+        }
+        .cloned()
     }
 
     /// Returns mesh addresses of the site's other own edges: the first of each, then the second.

@@ -11,7 +11,7 @@ use aether_core::{
     envelope::{Checksum, Envelope},
 };
 use aether_crdt::{Map, Space};
-use aether_mesh::{Call, CallFailed, Failure as Refusal, Multiaddr, Node, PeerId, services::Code};
+use aether_mesh::{CallFailed, Failure as Refusal, Multiaddr, Node, PeerId, services::Code};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -176,7 +176,7 @@ impl Edge {
         }
         let node = &self.inner.node;
         let seeds = node.ticket_addresses().await?.into_iter().take(MAX_SEEDS).collect();
-        let site = self.inner.service.trim_start_matches("cdn.").to_owned();
+        let site = self.inner.site.trim_start_matches("cdn.").to_owned();
         let mesh = node.mesh().short();
         Ok(PartnerTicket { site, name: name.to_owned(), secret, mesh, seeds })
     }
@@ -301,11 +301,12 @@ impl Edge {
     /// Answers a partner. One of an earlier release couldn't decode a page with DNS records.
     pub(super) fn on_rows(
         &self,
-        call: Call<String>,
+        caller: PeerId,
+        after: String,
         has_dns: bool,
     ) -> Result<Vec<(String, Record)>, Refusal> {
-        self.require_member(&call.caller)?;
-        self.rows_after(call.value, has_dns).map_err(|error| Refusal::new(1, error.to_string()))
+        self.require_member(&caller)?;
+        self.rows_after(after, has_dns).map_err(|error| Refusal::new(1, error.to_string()))
     }
 
     async fn fetch_rows(
@@ -313,8 +314,7 @@ impl Edge {
         peer: PeerId,
         after: &str,
     ) -> Result<Vec<(String, Record)>, CallFailed> {
-        let ask =
-            |endpoint| self.inner.client.call(endpoint, &after).peer(&peer).deadline(PEER_TIMEOUT);
+        let ask = |endpoint| self.call(&peer, endpoint, &after).deadline(PEER_TIMEOUT);
         match ask("rows-with-dns").await {
             // The edge runs an earlier release.
             Err(CallFailed::Refused(error)) if error.code == Code::NotFound => ask("rows").await,

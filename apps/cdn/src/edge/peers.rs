@@ -1,14 +1,15 @@
-//! The calls between the edges of a site.
+//! The reports between the edges of a site.
 //!
-//! Each pair of edges exchanges a [`Report`] once a second, and immediately after a write or a
-//! state change. This tells each edge which others are responsive, and which writes it has missed.
+//! Two edges exchange a [`Report`] when they meet, after a write, and whenever one of them has
+//! changed. In between, their nodes' heartbeat shows that the last report still holds. An edge of an
+//! earlier release and a partner's edge exchange one every second.
 
-use std::{collections::BTreeSet, future::ready, time::Duration};
+use std::time::Duration;
 
-use aether_mesh::{Call, CallFailed, Failure as Refusal, PeerId, Service, services::Code};
-use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use aether_mesh::{CallFailed, Failure as Refusal, Multiaddr, PeerId, services::Code};
+use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::{
     Edge, Location, Obstacle, PEER_TIMEOUT, Receipt,
@@ -25,11 +26,10 @@ use crate::{
     purge::{Purge, Scope},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which an edge that waits for the others looks for them.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum time that a client's request waits for an unresponsive edge.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum concurrent calls that an edge serves.
-const MAX_CALLS: u32 = 1024;
 
 /// The status message that two edges exchange.
 #[derive(Debug, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub(super) struct Report {
     latest: Option<Change>,
     /// In a call, the sender's new writes. In a reply, all writes since the caller's cursor.
     writes: Vec<Write>,
-    /// In a reply, the last position in the sender's log of writes.
+    /// The last position in the sender's log of writes. In an earlier release's call, it is 0.
     last_write: u64,
     /// How far the sender has read the receiver's write log.
     cursor: Cursor,
@@ -54,82 +54,49 @@ pub(super) struct Report {
     introduction: Option<Introduction>,
 }
 
-fn stranger() -> Refusal {
+pub(super) fn stranger() -> Refusal {
     Refusal::new(2, "request rejected: the caller is not an edge of this site")
 }
 
 impl Edge {
-    /// Returns the endpoints that the other edges call.
-    pub(super) fn service(&self) -> Service {
-        /// Wraps a handler so that each call gets its own clone of this edge's handle.
-        fn with<A, F>(
-            edge: &Edge,
-            handler: fn(Edge, Call<A>) -> F,
-        ) -> impl Fn(Call<A>) -> F + use<A, F> {
-            let edge = edge.clone();
-            move |call| handler(edge.clone(), call)
-        }
-        let service = Service::new();
-        #[cfg(feature = "hosting")]
-        let service = service.endpoint(super::hosts::ENDPOINT, with(self, Self::on_host_call));
-        service
-            .concurrency(MAX_CALLS)
-            .endpoint("report", with(self, Self::on_report))
-            .endpoint(
-                "claim",
-                with(self, |edge, call: Call<Claim>| ready(edge.on_claim(call.caller, call.value))),
-            )
-            .endpoint("purged", with(self, Self::on_purged))
-            .endpoint("applied", with(self, Self::on_applied))
-            .endpoint("rows", with(self, |edge, call| ready(edge.on_rows(call, false))))
-            .endpoint("rows-with-dns", with(self, |edge, call| ready(edge.on_rows(call, true))))
-            .endpoint("hold", with(self, |edge, call| ready(edge.on_hold(&call))))
-            .endpoint(
-                "serves",
-                with(self, |edge, call| ready(Ok::<_, Refusal>(edge.first_served(call.value)))),
-            )
-            .endpoint("warm", with(self, Self::on_warm))
-            .endpoint("explain", with(self, Self::on_explain))
-    }
-
     pub(super) fn require_member(&self, peer: &PeerId) -> Result<(), Refusal> {
         self.state().is_member(peer).then_some(()).ok_or_else(stranger)
     }
 
-    async fn on_purged(self, call: Call<(String, u64)>) -> Result<usize, Refusal> {
-        Ok(self.applied(call.caller, &[call.value]).await.iter().sum())
+    fn require_trusted(&self, peer: &PeerId) -> Result<(), Refusal> {
+        self.state().is_trusted(peer).then_some(()).ok_or_else(stranger)
     }
 
-    async fn on_applied(self, call: Call<Vec<(String, u64)>>) -> Result<Vec<usize>, Refusal> {
-        Ok(self.applied(call.caller, &call.value).await)
+    pub(super) fn on_hold(&self, caller: PeerId, folder: &str) -> Result<CopyState, Refusal> {
+        self.require_trusted(&caller)?;
+        let root = folder.parse().map_err(|_| Refusal::new(1, "invalid folder id"))?;
+        Ok(self.hold(caller, root))
     }
 
-    fn on_hold(&self, call: &Call<String>) -> Result<CopyState, Refusal> {
-        self.state().is_trusted(&call.caller).then_some(()).ok_or_else(stranger)?;
-        let root = call.value.parse().map_err(|_| Refusal::new(1, "invalid folder id"))?;
-        Ok(self.hold(call.caller, root))
-    }
-
-    async fn on_warm(self, call: Call<Vec<String>>) -> Result<Vec<String>, Refusal> {
+    pub(super) async fn on_warm(
+        &self,
+        caller: PeerId,
+        paths: Vec<String>,
+    ) -> Result<Vec<String>, Refusal> {
         // Warming is expensive for the origin.
-        self.state().is_trusted(&call.caller).then_some(()).ok_or_else(stranger)?;
-        Ok(self.prefetch_all(call.value).await)
+        self.require_trusted(&caller)?;
+        Ok(self.prefetch_all(paths).await)
     }
 
-    async fn on_explain(self, call: Call<String>) -> Result<Explanation, Refusal> {
-        self.require_member(&call.caller)?;
-        Ok(self.explain_here(&call.value).await)
-    }
-
-    fn on_claim(&self, caller: PeerId, claim: Claim) -> Result<Vec<Holder>, Refusal> {
+    pub(super) async fn on_explain(
+        &self,
+        caller: PeerId,
+        path: String,
+    ) -> Result<Explanation, Refusal> {
         self.require_member(&caller)?;
-        let mut state = self.state();
-        let holders = state.claims.holders(caller, claim);
+        Ok(self.explain_here(&path).await)
+    }
+
+    pub(super) fn on_claim(&self, caller: PeerId, claim: Claim) -> Result<Vec<Holder>, Refusal> {
+        self.require_member(&caller)?;
         // Responses are never fetched from a partner.
-        if state.is_trusted(&caller) {
-            state.claims.record(caller, claim);
-        }
-        Ok(holders)
+        let is_holder = self.state().is_trusted(&caller);
+        Ok(self.inner.service.claims().claim(self.inner.loop_mark.0, caller, claim, is_holder))
     }
 
     /// Claims a URL at the edge that owns it, and returns the edges that have claimed it before.
@@ -143,7 +110,7 @@ impl Edge {
         let Some(owner) = owner.filter(|owner| *owner != me) else {
             return self.on_claim(me, claim).unwrap_or_default();
         };
-        let call = self.inner.client.call("claim", &claim).peer(&owner).deadline(CLIENT_TIMEOUT);
+        let call = self.call(&owner, "claim", &claim).deadline(CLIENT_TIMEOUT);
         call.await.inspect_err(|error| self.on_failure(&owner, error)).unwrap_or_default()
     }
 
@@ -179,15 +146,18 @@ impl Edge {
             digest: state.digest,
             latest: state.latest.clone(),
             writes,
-            last_write: 0,
+            last_write: state.writes.last_position(),
             cursor: state.roster.cursor(to),
             proof: self.proof_for(&state, to),
             introduction,
         }
     }
 
-    async fn on_report(self, call: Call<Report>) -> Result<Report, Refusal> {
-        let Call { caller, value: report, .. } = call;
+    pub(super) async fn on_report(
+        &self,
+        caller: PeerId,
+        report: Report,
+    ) -> Result<Report, Refusal> {
         if let Some(introduction) = &report.introduction {
             self.on_introduction(&caller, introduction).await;
         }
@@ -206,18 +176,14 @@ impl Edge {
         if partner.is_none() && !state.is_member(&peer) {
             return false;
         }
-        let is_news = !state.roster.answers(&peer);
         let has_settings = !report.presence.obstacles.contains(&Obstacle::NoSettings);
         state.roster.hear(now, peer, Some((report.incarnation, report.presence)));
+        state.roster.expect_writes(&peer, report.last_write);
         if has_settings && state.is_trusted(&peer) {
-            let had_settings = !state.condition.awaits_settings;
             state.compare(now, &peer, report.digest, report.latest);
-            if !had_settings {
-                self.inner.updates.send_replace(());
-            }
         }
         partner.into_iter().for_each(|partner| state.roster.admit(&peer, partner));
-        let site = format!("{}/", self.inner.service);
+        let site = format!("{}/", self.inner.site);
         let writes = report.writes.iter().filter(|write| write.address.starts_with(&site));
         let new: Vec<_> = writes.filter(|write| state.writes.note(now, write)).collect();
         drop(state);
@@ -225,60 +191,91 @@ impl Edge {
             let scope = Scope::Address(write.address.clone());
             self.inner.cache.purge(&Purge { scope, is_soft: false });
         }
-        if is_news {
-            self.inner.updates.send_replace(());
-            self.inner.poll_now.notify_one();
+        // A write request's report needs no further one at once.
+        if report.writes.is_empty() {
+            self.wake();
         }
+        self.inner.updates.send_replace(());
         true
     }
 
     /// Exchanges reports with a peer. Returns its digest if it responded as an edge of the site.
     async fn exchange(&self, peer: PeerId, writes: Vec<Write>, deadline: Duration) -> Option<u64> {
-        let call = self.inner.client.call::<Report>("report", &self.report(&peer, writes));
-        let reply = call.peer(&peer).deadline(deadline).await;
+        let limit = self.inner.service.directory().reports_to(&peer).filter(|_| writes.is_empty());
+        let _turn = match limit {
+            Some(limit) => limit.acquire_owned().await.ok(),
+            None => None,
+        };
+        // Otherwise each of many sites would wait for the deadline in turn.
+        (!self.inner.service.directory().is_silent(&peer)).then_some(())?;
+        let revision = self.state().revise();
+        let call = self.call::<Report>(&peer, "report", &self.report(&peer, writes));
+        let reply = call.deadline(deadline).await;
         let reply = reply.inspect_err(|error| self.on_failure(&peer, error)).ok()?;
         let cursor = (reply.incarnation, reply.last_write);
         let digest = reply.digest;
         self.take_report(peer, reply).then_some(())?;
-        self.state().roster.advance(&peer, cursor);
+        self.state().roster.advance(&peer, cursor, revision);
         Some(digest)
     }
 
-    /// Polls each of the other edges once a second, for as long as this one runs.
-    pub(super) async fn poll_peers(self) {
-        let mut polls = FuturesUnordered::new();
-        let mut asked = BTreeSet::new();
-        let mut ticks = interval(POLL_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let poll = async |peer| {
-            if let Some(digest) = self.exchange(peer, Vec::new(), PEER_TIMEOUT).await {
-                self.follow(peer, digest).await;
-            }
-            peer
+    /// Exchanges reports with a peer, and returns whether it responded as an edge of the site.
+    pub(super) async fn poll(self, peer: PeerId) -> bool {
+        let Some(digest) = self.exchange(peer, Vec::new(), PEER_TIMEOUT).await else {
+            return false;
         };
-        loop {
-            tokio::select! {
-                _ = ticks.tick() => {}
-                () = self.inner.poll_now.notified() => {}
-                Some(peer) = polls.next() => {
-                    asked.remove(&peer);
-                    continue;
-                }
-            }
-            // A partner can only discover the site's edges by polling nodes.
-            let listed =
-                if self.is_partner() { self.instances().await } else { self.peers().await };
-            self.note_readiness();
-            self.remember_edges();
-            self.note_fixed_addresses().await;
-            self.seek_lost_edges().await;
-            let mut state = self.state();
-            state.roster.sweep(instant(), PEER_TIMEOUT, &listed);
-            state.accept_unconfirmed_settings(instant());
-            self.inner.links.retain(|peer| state.roster.knows(peer));
-            self.inner.updates.send_replace(());
-            polls.extend(listed.into_iter().filter(|peer| asked.insert(*peer)).map(&poll));
+        self.follow(peer, digest).await;
+        true
+    }
+
+    /// Brings what this edge knows of itself and the others up to date. Returns the nodes that need
+    /// a report. `is_round` is true once a second.
+    pub(super) async fn tend(&self, fixed_addresses: &[Multiaddr], is_round: bool) -> Vec<PeerId> {
+        let site = &self.inner.site;
+        // A partner can only discover the site's edges by polling nodes.
+        let mut listed = match self.is_partner() {
+            true => self.inner.service.directory().serving(site),
+            false => self.peers(),
+        };
+        self.note_readiness();
+        self.remember_edges();
+        self.seek_lost_edges().await;
+        let is_earlier = |peer: &PeerId| self.inner.service.directory().is_earlier(peer, site);
+        let earlier: Vec<_> = listed.iter().copied().filter(is_earlier).collect();
+        let mut state = self.state();
+        fixed_addresses.clone_into(&mut state.presence.fixed_addresses);
+        state.roster.sweep(instant(), PEER_TIMEOUT, &listed);
+        state.accept_unconfirmed_settings(instant());
+        self.inner.updates.send_replace(());
+        let revision = state.revise();
+        listed.retain(|peer| {
+            // Only a report shows a partner that its ticket has been revoked.
+            let is_polled = self.is_partner() || earlier.contains(peer);
+            is_round && is_polled || !state.roster.is_up_to_date(peer, revision)
+        });
+        listed
+    }
+
+    /// Takes a node's heartbeat, with the incarnation of its edge of this site if it has one.
+    pub(super) fn on_heartbeat(&self, peer: &PeerId, incarnation: Option<u64>, clock: u64) {
+        let Some(incarnation) = incarnation else {
+            self.lose(peer);
+            return;
+        };
+        if !self.state().roster.confirm(instant(), peer, incarnation, clock) {
+            self.wake();
         }
+    }
+
+    /// Notes that a node doesn't answer for this site. Returns whether it did so far.
+    pub(super) fn lose(&self, peer: &PeerId) -> bool {
+        let mut state = self.state();
+        let has_answered = state.roster.answers(peer);
+        if has_answered {
+            state.roster.lose(peer);
+            self.inner.updates.send_replace(());
+        }
+        has_answered
     }
 
     /// Sends a report to all responsive edges, and waits for their replies.
@@ -328,7 +325,7 @@ impl Edge {
     pub async fn wait_for_edges(&self, limit: Duration) {
         let caught_up = async {
             while self.state().edges.len() > 1 || self.is_partner() {
-                let listed = self.peers().await;
+                let listed = self.peers();
                 let is_synced = |peer| {
                     let state = self.state();
                     state.roster.is_synced(peer, state.digest)
@@ -336,8 +333,8 @@ impl Edge {
                 if !listed.is_empty() && listed.iter().all(is_synced) {
                     return;
                 }
-                self.inner.poll_now.notify_one();
-                sleep(POLL_INTERVAL / 10).await;
+                self.wake();
+                sleep(SEARCH_INTERVAL).await;
             }
         };
         let _ = timeout(limit, caught_up).await;

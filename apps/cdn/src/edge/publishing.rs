@@ -199,7 +199,7 @@ impl Edge {
     /// Asks each edge that hasn't left to hold a folder, this one included.
     async fn ask_to_hold(&self, root: BlobId) -> BTreeMap<PeerId, Answer> {
         let ask = async |peer: PeerId| {
-            let call = self.inner.client.call("hold", &root.to_string()).peer(&peer);
+            let call = self.call(&peer, "hold", &root.to_string());
             let answer = match call.deadline(PEER_TIMEOUT).idempotent().await {
                 Ok(copy) => Answer::Copy(copy),
                 Err(CallFailed::Refused(error)) if error.code == Code::NotFound => {
@@ -211,7 +211,7 @@ impl Edge {
         };
         let me = self.inner.node.id();
         self.hold(me, root);
-        let live = join_all(self.peers().await.into_iter().map(ask)).await;
+        let live = join_all(self.peers().into_iter().map(ask)).await;
         let own = (me, Answer::Copy(self.hold(me, root)));
         let state = self.state();
         let missed = state.roster.missed().filter(|peer| state.is_member(peer));

@@ -198,7 +198,7 @@ impl Edge {
             purges.iter().map(|purge| self.purge_row(purge, host.as_deref())).collect();
         let distinct = rows.iter().cloned().zip(purges).collect();
         let (stamps, mut counts) = self.write(records, distinct, host).await?;
-        let live = self.peers().await;
+        let live = self.peers();
         let mut report = ChangeReport::default();
         report.confirmed.insert(self.inner.node.id());
         {
@@ -236,13 +236,13 @@ impl Edge {
         stamps: &[Stamp],
         needs: Needs,
     ) -> Result<Vec<usize>, CallFailed> {
-        let call = self.inner.client.call("applied", &stamps).peer(&peer);
+        let call = self.call(&peer, "applied", &stamps);
         match call.deadline(PEER_TIMEOUT).idempotent().await {
             Err(error) if lacks_endpoint(&error) && needs == Needs::AnyRelease => {}
             reply => return reply,
         }
         let calls = stream::iter(stamps.to_vec()).map(|stamp| async move {
-            let call = self.inner.client.call::<usize>("purged", &stamp).peer(&peer);
+            let call = self.call::<usize>(&peer, "purged", &stamp);
             call.deadline(PEER_TIMEOUT).idempotent().await
         });
         calls.buffered(MAX_CALLS).try_collect().await
@@ -251,7 +251,8 @@ impl Edge {
     /// Answers [`confirm`](Self::confirm).
     pub(super) async fn applied(&self, caller: PeerId, stamps: &[Stamp]) -> Vec<usize> {
         if self.is_partner() && self.state().is_trusted(&caller) {
-            self.inner.poll_now.notify_one();
+            self.state().roster.forget_told(&caller);
+            self.wake();
         }
         let mut counts = Vec::new();
         for (row, at) in stamps.iter().take(Self::MAX_PURGES) {

@@ -119,7 +119,7 @@ impl EdgeStatus {
 pub(super) type Change = (String, u64);
 
 /// The status that an edge reports about itself.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Presence {
     /// A change counter, used to detect stale messages.
@@ -187,6 +187,10 @@ struct Peer {
     /// The edge's self-reported status, or `None` if it runs an earlier release.
     presence: Option<Presence>,
     cursor: Cursor,
+    /// The last position in its write log, as far as it has said.
+    last_write: u64,
+    /// The [revision](super::state::State::revise) of this edge's report that it has.
+    told: Option<u64>,
     /// Whether that edge's write log has been fetched at least once.
     is_synced: bool,
     /// The digest of its settings and purges, once it has any.
@@ -204,6 +208,8 @@ impl Peer {
             answers: false,
             presence: None,
             cursor: Cursor::default(),
+            last_write: 0,
+            told: None,
             is_synced: false,
             digest: None,
             partner: None,
@@ -226,10 +232,45 @@ impl Roster {
         };
         if incarnation != peer.cursor.0 {
             (peer.cursor, peer.presence) = ((incarnation, 0), None);
+            (peer.last_write, peer.told) = (0, None);
         }
         if peer.presence.as_ref().is_none_or(|known| known.version <= presence.version) {
             peer.presence = Some(presence);
         }
+    }
+
+    /// Records a heartbeat of an edge's node. Returns whether the edge's last report still holds.
+    pub(super) fn confirm(
+        &mut self,
+        now: Instant,
+        id: &PeerId,
+        incarnation: u64,
+        clock: u64,
+    ) -> bool {
+        let Some(peer) = self.0.get_mut(id) else { return false };
+        if peer.cursor.0 != incarnation {
+            peer.told = None;
+        } else if let Some(presence) = peer.presence.as_mut().filter(|_| peer.answers) {
+            (peer.heard, presence.clock) = (now, Some(clock));
+            return true;
+        }
+        false
+    }
+
+    /// Makes another report to an edge due.
+    pub(super) fn forget_told(&mut self, id: &PeerId) {
+        self.0.entry(*id).and_modify(|peer| peer.told = None);
+    }
+
+    pub(super) fn expect_writes(&mut self, id: &PeerId, last: u64) {
+        self.0.entry(*id).and_modify(|peer| peer.last_write = peer.last_write.max(last));
+    }
+
+    /// Whether an edge has this revision of this one's report, and this one has all its writes.
+    pub(super) fn is_up_to_date(&self, id: &PeerId, revision: u64) -> bool {
+        self.0.get(id).is_some_and(|peer| {
+            peer.answers && peer.told == Some(revision) && peer.cursor.1 >= peer.last_write
+        })
     }
 
     /// Adds an edge that this one knew before it restarted. It is silent until it is heard.
@@ -280,10 +321,12 @@ impl Roster {
         holders.map(|(id, _)| *id)
     }
 
-    /// Notes that all writes of an edge up to a cursor are known.
-    pub(super) fn advance(&mut self, id: &PeerId, cursor: Cursor) {
+    /// Notes that all writes of an edge up to a cursor are known, and that it has a revision of this
+    /// edge's report.
+    pub(super) fn advance(&mut self, id: &PeerId, cursor: Cursor, revision: u64) {
         if let Some(peer) = self.0.get_mut(id).filter(|peer| peer.cursor.0 == cursor.0) {
             (peer.cursor, peer.is_synced) = (peer.cursor.max(cursor), true);
+            peer.told = peer.told.max(Some(revision));
         }
     }
 
@@ -292,7 +335,7 @@ impl Roster {
     }
 
     pub(super) fn lose(&mut self, id: &PeerId) {
-        self.0.entry(*id).and_modify(|peer| peer.answers = false);
+        self.0.entry(*id).and_modify(|peer| (peer.answers, peer.told) = (false, None));
     }
 
     /// Marks an edge as silent if the mesh doesn't list it and it hasn't been heard from within
@@ -302,10 +345,6 @@ impl Roster {
             peer.answers &= listed.contains(id) || now < peer.heard + timeout;
             now < peer.heard + RETENTION
         });
-    }
-
-    pub(super) fn knows(&self, id: &PeerId) -> bool {
-        self.0.contains_key(id)
     }
 
     pub(super) fn answers(&self, id: &PeerId) -> bool {
@@ -378,14 +417,14 @@ mod tests {
         };
         assert_eq!(hear(&mut roster, 1, 2, true), EdgeState::Draining);
         assert_eq!(hear(&mut roster, 1, 1, false), EdgeState::Draining);
-        roster.advance(&peer, (1, 9));
+        roster.advance(&peer, (1, 9), 0);
         assert_eq!((roster.cursor(&peer), roster.missed().count()), ((1, 9), 0));
         assert_eq!(hear(&mut roster, 2, 0, false), EdgeState::Starting);
         assert_eq!(roster.cursor(&peer), (2, 0));
         roster.sweep(now + RETENTION / 2, Duration::ZERO, &[]);
         assert_eq!((roster.answers(&peer), roster.missed().count()), (false, 1));
         roster.sweep(now + RETENTION, Duration::ZERO, &[]);
-        assert!(!roster.knows(&peer));
+        assert!(!roster.0.contains_key(&peer));
     }
 
     #[test]

@@ -29,14 +29,16 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    Edge, PEER_TIMEOUT,
+    Edge, Inner, PEER_TIMEOUT,
     claims::{Claim, Holder, short_hash},
     origin::ORIGIN_TIMEOUT,
+    service::{EdgeService, NAME},
 };
 use crate::{
     body::{Body, Failure},
     cache::{Lookup, Offer},
     clock::{clock, instant},
+    keys::split_site,
     loops,
     origin::{Born, FileVersion, HeadOnly},
     rules::control::CDN_CONTROL,
@@ -64,17 +66,20 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection to another edge. Locked while connecting.
 type Link = Arc<tokio::sync::Mutex<Option<SendRequest<Body>>>>;
 
-/// The connections to the other edges.
+/// A node, and the name of its streams.
+type Target = (PeerId, String);
+
+/// The connections to the other nodes, which all sites share.
 #[derive(Default)]
-pub(super) struct Links(Mutex<BTreeMap<PeerId, Link>>);
+pub(super) struct Links(Mutex<BTreeMap<Target, Link>>);
 
 impl Links {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PeerId, Link>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Target, Link>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn retain(&self, keeps: impl Fn(&PeerId) -> bool) {
-        self.lock().retain(|peer, _| keeps(peer));
+    pub(super) fn retain(&self, keeps: impl Fn(&Target) -> bool) {
+        self.lock().retain(|target, _| keeps(target));
     }
 }
 
@@ -273,12 +278,14 @@ impl Edge {
     }
 
     async fn link(&self, peer: PeerId) -> Result<SendRequest<Body>, Failure> {
-        let link = Arc::clone(self.inner.links.lock().entry(peer).or_default());
+        let Inner { service, site, .. } = &*self.inner;
+        let name = if service.directory().is_earlier(&peer, site) { site } else { NAME };
+        let link = Arc::clone(service.links.lock().entry((peer, name.to_owned())).or_default());
         let mut link = link.lock().await;
         if let Some(open) = link.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(open.clone());
         }
-        let stream = self.inner.node.open_stream(peer, &self.inner.service).await?;
+        let stream = self.inner.node.open_stream(peer, name).await?;
         let mut builder = client::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).max_header_list_size(MAX_HEAD);
         builder.keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_INTERVAL);
@@ -289,9 +296,15 @@ impl Edge {
         self.inner.node.runtime().spawn_task(connection);
         Ok(link.insert(sender).clone())
     }
+}
 
+impl EdgeService {
     /// Serves other edges until signalled to stop, and then finishes the bodies in flight.
-    pub(super) async fn share(self, mut streams: Streams, mut is_stopping: watch::Receiver<bool>) {
+    pub(super) async fn share(
+        self: Arc<Self>,
+        mut streams: Streams,
+        mut is_stopping: watch::Receiver<bool>,
+    ) {
         let mut connections = JoinSet::new();
         let stopping = is_stopping.clone();
         loop {
@@ -300,7 +313,7 @@ impl Edge {
                 Some(_) = connections.join_next() => continue,
                 _ = is_stopping.wait_for(|is_stopping| *is_stopping) => break,
             };
-            if self.state().is_member(&stream.peer()) {
+            if self.edges().iter().any(|edge| edge.state().is_member(&stream.peer())) {
                 connections.spawn(self.clone().serve_link(stream, stopping.clone()));
             }
         }
@@ -308,13 +321,13 @@ impl Edge {
         while connections.join_next().await.is_some() {}
     }
 
-    async fn serve_link(self, stream: Stream, mut is_stopping: watch::Receiver<bool>) {
+    async fn serve_link(self: Arc<Self>, stream: Stream, mut is_stopping: watch::Receiver<bool>) {
         let peer = stream.peer();
         let answer = service_fn(move |request: Request<Incoming>| {
-            let edge = self.clone();
+            let service = Arc::clone(&self);
             let (parts, _) = request.into_parts();
             async move {
-                let reply = edge.offer(peer, parts).await;
+                let reply = service.offer(peer, parts).await;
                 Ok::<_, Infallible>(reply.unwrap_or_else(|| encode(Offer::Other)))
             }
         });
@@ -335,12 +348,15 @@ impl Edge {
         let asked = clock();
         let encoded = BASE64.decode(request.headers.remove(LOOKUP)?.as_bytes()).ok()?;
         let (digest, lookup): (u64, Lookup) = ciborium::from_reader(&encoded[..]).ok()?;
-        let path = lookup.key.strip_prefix(&self.inner.service)?;
+        let (site, path) = split_site(&lookup.key);
+        let edge = self.edge(site)?;
         // If the digests differ, one of the two edges has missed a purge.
-        let is_fit = super::is_path(path) && self.state().digest == digest;
-        (is_fit && self.require_member(&peer).is_ok()).then_some(())?;
+        let is_fit = super::is_path(path) && edge.state().digest == digest;
+        (is_fit && edge.require_member(&peer).is_ok()).then_some(())?;
+        let lent = edge.inner.lent_bodies.subscribe();
         let _span = spans::from_edge(&request.headers);
-        let mut reply = encode(self.inner.cache.offer(request, &lookup).await);
+        let mut reply =
+            encode(edge.inner.cache.offer(request, &lookup).await).map(|body| body.guard(lent));
         if lookup.partition.is_some() {
             date(&mut reply, asked);
         }

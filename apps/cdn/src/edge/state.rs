@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     DnsRecord, Edge, EdgeError, PathRule, SiteOrigin, Source,
-    claims::Claims,
     copies::Copies,
     dns_records::DnsRecords,
     edge_row,
@@ -24,6 +23,7 @@ use super::{
     path_rules::{CompiledRule, RuleSet, StoredRule},
     readiness::Condition,
     roster::{Change, Location, Presence, Roster},
+    status::Revision,
     writes::Writes,
 };
 use crate::{
@@ -114,6 +114,7 @@ pub(super) struct State {
     /// This edge's own status, and the status reported by the others.
     pub(super) presence: Presence,
     pub(super) roster: Roster,
+    pub(super) revision: Revision,
     /// The other edges as they were last written to the disk.
     pub(super) remembered: Vec<(PeerId, Location)>,
     /// The addresses at which this edge has looked for lost edges.
@@ -121,7 +122,6 @@ pub(super) struct State {
     pub(super) condition: Condition,
     pub(super) copies: Copies,
     pub(super) dns: DnsRecords,
-    pub(super) claims: Claims,
     pub(super) writes: Writes,
     /// Where the calls of other edges' hosts go.
     #[cfg(feature = "hosting")]
@@ -234,7 +234,7 @@ impl Edge {
 
     /// Returns the store key that marks a purge of this site as applied.
     fn purge_key(&self, row: &str) -> String {
-        format!("{} {row}", self.inner.service)
+        format!("{} {row}", self.inner.site)
     }
 
     /// Records on disk that a purge was applied, or removes that record.
@@ -326,17 +326,14 @@ impl Edge {
             }
         };
         self.inner.updates.send_replace(());
+        self.wake();
         count
     }
 
     /// Returns whether the setting outdates all responses, although no purge follows it.
     fn apply_setting(&self, state: &mut State, row: String, record: Record) -> bool {
         match record {
-            Record::Edge => {
-                if state.edges.insert(row) {
-                    self.inner.poll_now.notify_one();
-                }
-            }
+            Record::Edge => _ = state.edges.insert(row),
             Record::Partner(secret) => {
                 let name = row.strip_prefix(PARTNER).unwrap_or(&row).to_owned();
                 match secret {
@@ -418,7 +415,6 @@ impl Edge {
         if let Some((before, _)) = state.source.replace((source, origin)) {
             state.toggle_digest(&format!("{before:?}"), 0);
         }
-        self.inner.poll_now.notify_one();
         self.inner.loops.forget();
     }
 
@@ -447,7 +443,7 @@ impl Edge {
         note: impl FnOnce(&mut State, usize),
     ) -> usize {
         self.state().is_purging = true;
-        let count = self.inner.cache.purge_within(&self.inner.service, host, purge);
+        let count = self.inner.cache.purge_within(&self.inner.site, host, purge);
         let mut state = self.state();
         note(&mut state, count);
         state.is_purging = false;

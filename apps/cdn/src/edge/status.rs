@@ -25,22 +25,45 @@ impl State {
         };
     }
 
+    /// Whether an edge of an earlier release should name this one. It names no edge if all say no,
+    /// and then no certificate could be ordered.
+    fn claims_origin(&self) -> bool {
+        let Presence { has_origin, obstacles, names, .. } = &self.presence;
+        let is_able = obstacles.is_empty() && names.obstacle_to_all().is_none();
+        *has_origin
+            && (is_able || !self.roster.statuses(None).any(|edge| edge.state == EdgeState::Ready))
+    }
+
     /// Returns what this edge reports about itself now.
     pub(super) fn next_presence(&mut self) -> Presence {
         self.refresh_presence();
         self.presence.version += 1;
-        let mut presence = Presence {
-            clock: Some(millis(clock())),
-            claims_by_host: true,
-            ..self.presence.clone()
-        };
-        // An earlier release names no edge if all say so, and then no certificate could be ordered.
-        if !presence.obstacles.is_empty() || presence.names.obstacle_to_all().is_some() {
-            presence.has_origin &=
-                !self.roster.statuses(None).any(|edge| edge.state == EdgeState::Ready);
-        }
-        presence
+        let (clock, has_origin) = (Some(millis(clock())), self.claims_origin());
+        Presence { clock, has_origin, claims_by_host: true, ..self.presence.clone() }
     }
+
+    /// Returns a number that grows whenever this edge's report says something new.
+    pub(super) fn revise(&mut self) -> u64 {
+        self.refresh_presence();
+        let Revision { number, presence, facts } = &mut self.revision;
+        presence.version = self.presence.version;
+        let now = (self.digest, self.writes.last_position());
+        if *presence != self.presence || *facts != now {
+            presence.clone_from(&self.presence);
+            *facts = now;
+            *number += 1;
+        }
+        *number
+    }
+}
+
+/// What an edge's report said when it was last looked at.
+#[derive(Default)]
+pub(super) struct Revision {
+    number: u64,
+    presence: Presence,
+    /// The digest, and the last position in the log of writes.
+    facts: (u64, u64),
 }
 
 impl Edge {
@@ -155,7 +178,7 @@ impl Edge {
         presence.answers_dns = answers_dns;
         if presence.names != names {
             presence.names = names;
-            self.inner.poll_now.notify_one();
+            self.wake();
         }
     }
 

@@ -43,8 +43,8 @@ impl Edge {
     pub async fn warm(&self, paths: &[String]) -> WarmReport {
         // Encode the paths as browsers do.
         let forms: Vec<String> = paths.iter().map(|path| normal(path).into_owned()).collect();
-        let asked = self.peers().await.into_iter().map(|peer| {
-            let call = self.inner.client.call::<Vec<String>>("warm", &forms).peer(&peer);
+        let asked = self.peers().into_iter().map(|peer| {
+            let call = self.call::<Vec<String>>(&peer, "warm", &forms);
             call.deadline(WARM_TIMEOUT).idempotent().into_future()
         });
         let (own, others) = tokio::join!(self.prefetch_all(forms.clone()), join_all(asked));

@@ -88,6 +88,10 @@ impl Writes {
         }
     }
 
+    pub(super) const fn last_position(&self) -> u64 {
+        self.last_position
+    }
+
     /// Returns the writes after a position, and the last position.
     pub(super) fn since(&self, position: u64) -> (Vec<Write>, u64) {
         let later = self.log.range(position.saturating_add(1)..);

@@ -25,7 +25,7 @@ use super::{
     expiry::Expiry,
     https::{Https, Redirect},
     listening::{Servers, bind},
-    opening::Opener,
+    opening::{Opener, Served},
     readiness::NameJudge,
     routing::Routing,
 };
@@ -107,7 +107,8 @@ impl SiteHost {
         let (socket, address) = bind(Port::Sites, options.listen).await?;
 
         let opener = Opener::new(node, spaces, EdgeCache::on(node, options.cache)?, &options)?;
-        let routing = Routing::new(opener.host(&sites.first, &[]).await?);
+        let routing = Routing::new(opener.host(&sites.first, &Served::default()).await?);
+        routing.first.wait_for_settings().await;
         opener.configure(&routing.first, sites.first.source.clone()).await?;
         routing.set(opener.others(&sites.hosts, &routing.all()).await?, sites);
         join_all(routing.all().iter().map(|site| site.catch_up())).await;

@@ -1,6 +1,9 @@
 //! Which names this edge can serve for a site. Does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::edge::{NameState, NameStates, Obstacle};
 
@@ -9,9 +12,9 @@ use crate::edge::{NameState, NameStates, Obstacle};
 pub(super) struct SiteNames {
     /// The names that the settings give the site.
     pub(super) own: BTreeSet<String>,
-    /// Those of them that are to get a certificate.
-    pub(super) domains: BTreeSet<String>,
-    /// The names that lead to the node's other sites.
+    /// The node's names that are to get a certificate.
+    pub(super) domains: Arc<BTreeSet<String>>,
+    /// For the first site, the names that lead to the node's other sites.
     pub(super) foreign: BTreeSet<String>,
     /// Whether the site gets the requests for all other names.
     pub(super) is_first: bool,
@@ -92,7 +95,8 @@ mod tests {
         let set = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
         let names = SiteNames {
             own: set(&["a", "b", "alias"]),
-            domains: if matches!(tls, Tls::Here { .. }) { set(&["a", "b"]) } else { set(&[]) },
+            domains: if matches!(tls, Tls::Here { .. }) { set(&["a", "b"]) } else { set(&[]) }
+                .into(),
             foreign: set(&["blog"]),
             is_first: true,
             is_in_dns: true,

@@ -1,6 +1,7 @@
 //! One hosted site: opening its space and its edge.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -9,7 +10,8 @@ use std::{
 use aether_crdt::{OpenError, Space, Spaces};
 use aether_mesh::Node;
 use aether_task::JoinSet;
-use tokio::time::timeout;
+use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use tokio::{sync::OwnedMutexGuard, time::timeout};
 
 use super::{ByHost, HostError, HostOptions, Site, configuring::Configured};
 use crate::{
@@ -22,6 +24,9 @@ const TICKET_PREFIX: &str = "space-";
 
 /// Time to wait for the site's settings to arrive from another edge, before opening the ports.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The number of sites that are opened at a time, so that they share syncs of the disk.
+const MAX_OPENING: usize = 32;
 
 /// A site that the node serves.
 pub struct HostedSite {
@@ -55,6 +60,11 @@ impl HostedSite {
         self.edge.own_ticket().await
     }
 
+    /// On timeout, the edge starts without its settings, and isn't ready.
+    pub(super) async fn wait_for_settings(&self) {
+        let _ = timeout(SETTINGS_TIMEOUT, self.edge.settings_received()).await;
+    }
+
     pub(super) async fn catch_up(&self) {
         self.edge.wait_for_edges(CATCH_UP_TIMEOUT).await;
         if self.edge.edges().await > 1 {
@@ -71,6 +81,32 @@ impl HostedSite {
     }
 }
 
+/// The sites that are open so far.
+#[derive(Default)]
+pub(super) struct Served(Mutex<Vec<Arc<HostedSite>>>);
+
+impl Served {
+    fn find(&self, is_it: impl Fn(&HostedSite) -> bool) -> Option<Arc<HostedSite>> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().find(|site| is_it(site)).cloned()
+    }
+}
+
+/// Keeps two tickets of one site from opening it at the same time.
+#[derive(Default)]
+struct Turns(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>);
+
+impl Turns {
+    async fn of(&self, site: &str) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            all.retain(|_, turn| Arc::strong_count(turn) > 1);
+            Arc::clone(all.entry(site.to_owned()).or_default())
+        };
+        turn.lock_owned().await
+    }
+}
+
 /// The resources that the node needs to serve a site as an edge.
 pub(super) struct Opener {
     node: Node,
@@ -79,6 +115,7 @@ pub(super) struct Opener {
     configured: Configured,
     /// The secret of the node's cluster, whose edges share their sites without a ticket.
     secret: Option<[u8; 32]>,
+    turns: Turns,
 }
 
 impl Opener {
@@ -94,6 +131,7 @@ impl Opener {
             cache,
             configured: Configured::open(node, options)?,
             secret: options.cluster_secret,
+            turns: Turns::default(),
         })
     }
 
@@ -103,20 +141,30 @@ impl Opener {
         hosts: &[(String, Site)],
         known: &[Arc<HostedSite>],
     ) -> Result<ByHost, HostError> {
+        let served = Served(Mutex::new(known.to_vec()));
+        let distinct: BTreeMap<_, _> =
+            hosts.iter().map(|(_, site)| (&*site.wanted, site)).collect();
+        let opening: Vec<_> = distinct.values().map(|site| self.host(site, &served)).collect();
+        let opened: Vec<_> = stream::iter(opening).buffered(MAX_OPENING).try_collect().await?;
+        let new =
+            served.0.into_inner().unwrap_or_else(PoisonError::into_inner).split_off(known.len());
+        join_all(new.iter().map(|site| site.wait_for_settings())).await;
+        let opened: BTreeMap<_, _> = distinct.into_keys().zip(opened).collect();
         let mut by_host = ByHost::new();
-        let mut sources = Vec::new();
+        let mut sources = BTreeMap::new();
         for (host, given) in hosts {
-            let served: Vec<_> = known.iter().chain(by_host.values()).cloned().collect();
-            let site = self.host(given, &served).await?;
-            if given.source.is_some() || !self.configured.knows(&site.space)? {
-                sources.push((Arc::clone(&site), given.source.clone()));
+            let site = &opened[&*given.wanted];
+            if given.source.is_some() {
+                sources.insert(site.space.id(), (site, given.source.clone()));
+            } else if !self.configured.knows(&site.space)? {
+                sources.entry(site.space.id()).or_insert((site, None));
             }
-            by_host.insert(host.to_ascii_lowercase(), site);
+            by_host.insert(host.to_ascii_lowercase(), Arc::clone(site));
         }
         // Only now, so that a site that can't be opened changes no other's source.
-        for (site, source) in sources {
-            self.configure(&site, source).await?;
-        }
+        let configuring = sources.into_values().map(|(site, source)| self.configure(site, source));
+        let configuring = stream::iter(configuring.collect::<Vec<_>>());
+        configuring.buffer_unordered(MAX_OPENING).try_collect::<()>().await?;
         Ok(by_host)
     }
 
@@ -147,11 +195,11 @@ impl Opener {
     pub(super) async fn host(
         &self,
         site: &Site,
-        served: &[Arc<HostedSite>],
+        served: &Served,
     ) -> Result<Arc<HostedSite>, HostError> {
         let wanted = site.wanted.as_str();
-        if let Some(same) = served.iter().find(|other| other.wanted == wanted) {
-            return Ok(Arc::clone(same));
+        if let Some(same) = served.find(|other| other.wanted == wanted) {
+            return Ok(same);
         }
         let may_create = site.may_create;
         let is_ticket = |prefix| !may_create && wanted.starts_with(prefix);
@@ -159,9 +207,11 @@ impl Opener {
         let shown = if is_ticket(TICKET_PREFIX) { "by its ticket" } else { wanted };
         let missing = |source| HostError::Open { site: shown.to_owned(), source };
         let cache = self.cache.clone();
+        let turn;
         let (space, (edge, guard)) = if is_ticket(PartnerTicket::PREFIX) {
             let ticket: PartnerTicket = wanted.parse()?;
             let name = format!("copy of {}", ticket.site());
+            turn = self.turns.of(&name).await;
             let space = self.open(&name, true, None).await.map_err(HostError::PartnerCopy)?;
             let opened = Edge::open_as_partner(&self.node, &space, ticket, cache).await?;
             (space, opened)
@@ -170,8 +220,9 @@ impl Opener {
                 true => self.spaces.join(wanted).await.map_err(missing)?,
                 false => self.open(wanted, may_create, self.secret).await.map_err(missing)?,
             };
-            if let Some(same) = served.iter().find(|other| other.space.id() == space.id()) {
-                return Ok(Arc::clone(same));
+            turn = self.turns.of(&space.id().to_string()).await;
+            if let Some(same) = served.find(|other| other.space.id() == space.id()) {
+                return Ok(same);
             }
             let opened = Edge::open(&self.node, &space, cache).await?;
             (space, opened)
@@ -179,11 +230,13 @@ impl Opener {
         if is_ticket(TICKET_PREFIX) && !self.configured.knows(&space)? {
             edge.expect_settings();
         }
-        // On timeout, the edge starts without them, and isn't ready.
-        let _ = timeout(SETTINGS_TIMEOUT, edge.settings_received()).await;
         let wanted = wanted.to_owned();
         let guard = Mutex::new(Some(guard));
-        Ok(Arc::new(HostedSite { edge, space, wanted, guard, configuring: Mutex::default() }))
+        let site =
+            Arc::new(HostedSite { edge, space, wanted, guard, configuring: Mutex::default() });
+        served.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&site));
+        drop(turn);
+        Ok(site)
     }
 
     /// Opens a site's space by name. With a secret, a new one is the same on all nodes.

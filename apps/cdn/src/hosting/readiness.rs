@@ -1,6 +1,11 @@
 //! Keeping each edge's judgment of its names current, and summing up a host for health checks.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::{sync::watch, time::timeout};
 
@@ -21,7 +26,7 @@ use crate::{
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// The edge of each site, and the names that lead to it.
-pub(super) type NamedSites = Vec<(Edge, SiteNames)>;
+pub(super) type NamedSites = Arc<[(Edge, SiteNames)]>;
 
 /// Tells the host's edges which names they can serve.
 #[derive(Clone)]
@@ -55,9 +60,14 @@ impl NameJudge {
         let covers = |name: &str| self.coverage.as_ref().is_some_and(|all| all.covers(name, now));
         let has_any = self.expiry.list().iter().any(|status| status.expires > Some(now));
         let sites = self.sites.borrow().clone();
+        let by_name = LazyCell::new(|| {
+            let all = sites
+                .iter()
+                .flat_map(|(edge, names)| names.own.iter().map(move |name| (name, edge)));
+            all.collect::<BTreeMap<_, _>>()
+        });
         let obstacle_at_further_site = |name: String| {
-            let site = sites.iter().find(|(_, names)| names.own.contains(&name))?;
-            let obstacle = site.0.roster_for(&name)[0].obstacles.first().copied();
+            let obstacle = by_name.get(&name)?.roster_for(&name)[0].obstacles.first().copied();
             Some((name, obstacle))
         };
         // The first site comes last, since it reports on the others.

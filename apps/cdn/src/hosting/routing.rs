@@ -46,24 +46,23 @@ impl Routing {
         for (name, edge) in &names {
             by_site.entry(edge.host()).or_insert_with(|| (edge, Vec::new())).1.push(name.clone());
         }
-        by_site.into_values().for_each(|(edge, names)| edge.set_host_names(names));
+        by_site.values().for_each(|(edge, names)| edge.set_host_names(names.clone()));
         self.by_host.send_replace(by_host);
-        let named =
-            |site: Arc<HostedSite>| (site.edge.clone(), self.names_of(&site, &names, sites));
+        let domains: Arc<BTreeSet<_>> =
+            Arc::new(sites.domains.iter().map(|name| lower_case(name)).collect());
+        let named = |site: Arc<HostedSite>| {
+            let own = by_site.get(&site.edge.host()).into_iter().flat_map(|(_, names)| names);
+            let own: BTreeSet<String> = own.cloned().collect();
+            let is_first = Arc::ptr_eq(&site, &self.first);
+            let foreign = match is_first {
+                true => names.keys().filter(|name| !own.contains(*name)).cloned().collect(),
+                false => BTreeSet::new(),
+            };
+            let (domains, is_in_dns) = (Arc::clone(&domains), !sites.location.addresses.is_empty());
+            (site.edge.clone(), SiteNames { own, domains, foreign, is_first, is_in_dns })
+        };
         self.named_sites.send_replace(self.all().into_iter().map(named).collect());
         self.names.send_replace(names);
-    }
-
-    fn names_of(&self, site: &Arc<HostedSite>, names: &Names, sites: &Sites) -> SiteNames {
-        let (own, foreign): (Names, Names) =
-            names.clone().into_iter().partition(|(_, edge)| edge.host() == site.edge.host());
-        SiteNames {
-            own: own.into_keys().collect(),
-            domains: sites.domains.iter().map(|name| lower_case(name)).collect(),
-            foreign: foreign.into_keys().collect(),
-            is_first: Arc::ptr_eq(site, &self.first),
-            is_in_dns: !sites.location.addresses.is_empty(),
-        }
     }
 
     /// Returns each site once, starting with the first.

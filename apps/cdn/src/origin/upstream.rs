@@ -1,6 +1,10 @@
 //! An origin server.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
 
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::InvalidUri};
 use hyper_util::client::legacy;
@@ -15,6 +19,7 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
+    clock::instant,
     forwarding::Visitor,
     rules::ranges::content_range,
     uploads::{Progress, expect_continue},
@@ -229,7 +234,20 @@ fn is_grpc(request: &Request<Body>) -> bool {
 
 /// Builds the TLS client configuration. On a system without root certificates, HTTPS requests fail
 /// but plain HTTP still works.
+///
+/// Reading those takes time and memory, so origins that are set up together share them.
 pub(super) fn tls() -> Result<ClientConfig, rustls::Error> {
+    const MAX_AGE: Duration = Duration::from_secs(10);
+    static LATEST: Mutex<Option<(Instant, ClientConfig)>> = Mutex::new(None);
+    let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
+    let (made, config) = match latest.take().filter(|(made, _)| made.elapsed() < MAX_AGE) {
+        Some(recent) => recent,
+        None => (instant(), load_tls()?),
+    };
+    Ok(latest.insert((made, config)).1.clone())
+}
+
+fn load_tls() -> Result<ClientConfig, rustls::Error> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone());
     let config = config.with_safe_default_protocol_versions()?;

@@ -201,8 +201,8 @@ async fn a_key_goes_only_to_the_edges_of_its_domains_site() {
     });
     let request = request.unwrap();
     let ask = async |asker: &Host| {
-        let client = asker.node.client(service.to_str().unwrap());
-        client.call::<Value>("host", &request).peer(&first.node.id()).await
+        let call = (service.to_str().unwrap(), "host", &request);
+        asker.node.client("cdn").call::<Value>("site", &call).peer(&first.node.id()).await
     };
     let has_key = |reply: Value| format!("{reply:?}").contains("PRIVATE KEY");
     until("the key", async || ask(&of_shop).await.is_ok_and(has_key)).await;

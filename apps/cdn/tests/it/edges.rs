@@ -248,8 +248,8 @@ async fn who_is_not_in_the_space_is_not_believed() {
     };
     let stranger = Node::builder(Preset::Local).mesh("cdn strangers");
     let stranger = stranger.seeds(edges[0].node.addresses().await.unwrap()).spawn().await.unwrap();
-    let known = edges[0].node.services().await.unwrap();
-    let name = known.into_iter().find(|one| one.service.starts_with("cdn.")).unwrap().service;
+    // It announces the site as an edge of an earlier release would.
+    let name = edges[0].edge.host().to_str().unwrap().to_owned();
     let _serving = stranger.serve(&name, Service::new().endpoint("claim", get)).await.unwrap();
     while edges[1].node.services().await.unwrap().iter().all(|one| one.peer != stranger.id()) {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -259,10 +259,12 @@ async fn who_is_not_in_the_space_is_not_believed() {
         assert_eq!(edges[1].get(&path).await.1, format!("{path} "));
     }
     assert_eq!((asked.load(Ordering::Relaxed), edges[1].edge.edges().await), (0, 3));
-    let client = stranger.client(&name);
+    let client = stranger.client("cdn");
     let before = web.asked();
     loop {
-        let call = client.call::<Vec<String>>("warm", &["/warm"]).peer(&edges[0].node.id());
+        let call = client
+            .call::<Vec<String>>("site", &(&name, "warm", ["/warm"]))
+            .peer(&edges[0].node.id());
         // The caller may not have discovered the service yet.
         let refused = format!("{:?}", call.await.unwrap_err());
         if refused.contains("not an edge of this site") {
