@@ -1,10 +1,7 @@
 //! What the [gateway](crate::Gateway) and the routes of the `aether` program both do, so that all
 //! members of a ledger are one endpoint. It may change with any release.
 
-use std::{
-    error::Error,
-    time::{Duration, SystemTime},
-};
+use std::{error::Error, time::Duration};
 
 use aether_consensus::{Freshness, Group, SubmitError};
 use aether_ledger_client::{Receipt, Transaction, TransactionId};
@@ -221,8 +218,8 @@ pub async fn prove<A: Application>(
 ) -> Result<Vec<u8>, SubmitError> {
     let mut proof = group.prove_row(&key).await?;
     let header = proof.finality.headers[0];
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    if fresh && now.abs_diff(Duration::from_millis(header.time)) > FRESH {
+    // By the ledger's time, since no new block would be later while that is ahead of the clocks.
+    if fresh && Duration::from_millis(group.time().await?.saturating_sub(header.time)) > FRESH {
         group.query(|_, _| ()).await?;
         // A read doesn't wait until its own empty block is final.
         group.subscribe(header.height).next().await;

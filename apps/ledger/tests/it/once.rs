@@ -138,7 +138,8 @@ async fn a_request_is_taken_only_if_it_can_be_said_that_it_is_new() {
     mempool.submit(request(1, 1)).await.unwrap().wait().await.unwrap();
     assert_eq!(account(&group, 2).await.coins, 10);
     // If two calls have come by one id, each finds its own receipt.
-    let mut other = Transaction::new(&group.id(), Signers::one(key.public()), 2, &pay(3, 7)).unwrap();
+    let mut other =
+        Transaction::new(&group.id(), Signers::one(key.public()), 2, &pay(3, 7)).unwrap();
     other.request(&id("tea"));
     other.fee = 1;
     other.sign(&group.id(), &key).unwrap();

@@ -35,7 +35,12 @@ pub enum GroupsError {
          {removal_commands}, or leave with --force{}",
         if *has_last_copy { ", which also deletes old blocks that no linked member has" } else { "" }
     )]
-    Needed { name: String, kind: &'static Kind, removal_commands: &'static str, has_last_copy: bool },
+    Needed {
+        name: String,
+        kind: &'static Kind,
+        removal_commands: &'static str,
+        has_last_copy: bool,
+    },
     #[error(
         "this node has old blocks of {kind} {name:?} that no linked member has: wait until a \
          member with `groups.archive = true` has fetched them (see `aether doctor` there), or \
