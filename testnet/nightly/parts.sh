@@ -135,6 +135,7 @@ part_evm() {
     full without cargo clippy --locked -p aether-node -p aether-lab -p aether-bench \
         --no-default-features -- -D warnings
     check growth bench evm-growth
+    check ledger bench ledger-growth
 }
 
 part_web() {
@@ -144,6 +145,7 @@ part_web() {
     check applications apps/cdn/tests/applications/run.sh "$(size all flask)"
     check rolling apps/node/tests/rolling.sh
     check hosts apps/node/tests/edge-hosts.sh
+    check load bench cdn-load
     full certificates apps/node/tests/acme.sh faults
     full turns AETHER_SEEDS=500 tests -p aether-cdn --all-features --lib -- turns::
 }

@@ -45,8 +45,8 @@ pub struct Options {
     /// Fail if a ratio is worse than its floor, or if a row with a floor wasn't measured
     #[arg(long, conflicts_with_all = ["smoke", "only"])]
     floors: bool,
-    /// The program that `program`, `jobs`, `dashboard`, `distance` and `mesh` start. The default is
-    /// the variable AETHER, or else `aether` in this program's folder
+    /// The program that `program`, `jobs`, `dashboard`, `distance`, `mesh` and `cdn-load` start.
+    /// The default is the variable AETHER, or else `aether` in this program's folder
     #[arg(long, value_name = "PROGRAM")]
     aether: Option<PathBuf>,
     /// The baseline of `program`. The default is the same program, which shows the noise
@@ -109,7 +109,7 @@ pub enum Name {
     /// acknowledged command is lost, or any is applied twice.
     Kills,
     /// All workloads except `soak`, `shards`, `backlog`, `kills`, `jobs`, `pipelines`,
-    /// `dashboard`, `distance`, `mesh`, `ledger-growth`, `evm-growth` and `program`.
+    /// `dashboard`, `distance`, `mesh`, `cdn-load`, `ledger-growth`, `evm-growth` and `program`.
     All,
 }
 
@@ -161,6 +161,7 @@ pub(crate) enum Workload {
     LedgerGrowth,
     Program,
     CdnHits,
+    CdnLoad,
     #[cfg(feature = "evm")]
     Evm,
     #[cfg(feature = "evm")]
@@ -178,6 +179,7 @@ impl Workload {
             Self::Mesh => &["mesh"],
             Self::Program => &["program"],
             Self::CdnHits => &["cdn"],
+            Self::CdnLoad => &["cdn-load"],
             Self::LedgerGrowth => &["ledger-growth"],
             #[cfg(feature = "evm")]
             Self::Evm => &["evm"],
@@ -202,6 +204,7 @@ impl ValueEnum for Workload {
                 Workload::LedgerGrowth,
                 Workload::Program,
                 Workload::CdnHits,
+                Workload::CdnLoad,
             ];
             named.chain(later).collect()
         });
@@ -233,6 +236,10 @@ impl ValueEnum for Workload {
             Self::CdnHits => Some(
                 PossibleValue::new("cdn-hits")
                     .help("The part of `cdn` that has goals: cache hits of three sizes"),
+            ),
+            Self::CdnLoad => Some(
+                PossibleValue::new("cdn-load")
+                    .help("A million objects, slow visitors and purges at one edge, beside nginx"),
             ),
             Self::LedgerGrowth => Some(
                 PossibleValue::new("ledger-growth")
@@ -297,8 +304,8 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         anyhow::bail!("{} has no floors: leave out --floors", works.join(", "));
     }
     let runtime = match works {
-        // Its validator runs in this process, and needs all cores.
-        ["evm-growth" | "ledger-growth"] => Runtime::new()?,
+        // Its validator or its origin runs in this process, and needs all cores.
+        ["evm-growth" | "ledger-growth" | "cdn-load"] => Runtime::new()?,
         _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
     };
     let mut report = Report::default();
@@ -362,6 +369,7 @@ async fn measure(
         #[cfg(feature = "evm")]
         "evm-growth" => evm::growth::measure(size, report).await?,
         "ledger-growth" => Box::pin(ledger::growth::measure(size, report)).await?,
+        "cdn-load" => cdn::load::measure(size, effort.runs, aether, report).await?,
         "dashboard" => dashboard::measure(effort, aether, report).await?,
         "mesh" => {
             let sizes = if options.nodes.is_empty() { &mesh::SIZES } else { &options.nodes[..] };

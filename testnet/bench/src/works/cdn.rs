@@ -12,6 +12,7 @@
 //! evaluate its eviction policies. It compares them with `libcachesim` if `testnet/peers` is built.
 
 mod eviction;
+pub(crate) mod load;
 pub mod trial;
 
 use trial::{Sample, Subject, Trial};

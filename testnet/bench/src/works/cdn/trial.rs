@@ -112,8 +112,8 @@ impl runs::Sample for Sample {
     }
 }
 
-/// A third-party server. Stopped with SIGTERM on drop, because it has child processes.
-struct Server(Child);
+/// A server's process. Stopped with SIGTERM on drop, because it may have child processes.
+pub(super) struct Server(pub(super) Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
@@ -162,7 +162,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
 }
 
 /// Returns a `wrk` script that requests `count` URLs, the n-th in proportion to 1/n^0.9.
-fn zipf_script(count: usize, seed: u64) -> String {
+pub(super) fn zipf_script(count: usize, seed: u64) -> String {
     format!(
         "math.randomseed({seed})
          local sums, sum = {{}}, 0
