@@ -7,8 +7,7 @@
 //!
 //! The page is rendered once a minute, however many requests arrive and at whichever server.
 
-use aether_cdn::{Edge, EdgeCache};
-use aether_crdt::Spaces;
+use aether_cdn::Edge;
 use aether_mesh::{Node, Preset};
 use axum::{Router, routing::get};
 
@@ -17,17 +16,12 @@ async fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let port = arguments.next().unwrap_or_default().parse().unwrap_or(0);
     let node = Node::builder(Preset::Local).mesh("reports").spawn().await?;
-    let spaces = Spaces::open(&node).await?;
-    let space = match arguments.next() {
-        Some(ticket) => spaces.join(&ticket).await?,
-        None => spaces.create("reports").await?,
-    };
-    let (edge, _guard) = Edge::open(&node, &space, EdgeCache::default()).await?;
+    let edge = Edge::embed(&node, "reports").ticket(arguments.next()).await?;
 
     let routes = Router::new().route("/report", get(report).layer(edge.layer()));
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await?;
     println!("serving http://{}/report", listener.local_addr()?);
-    println!("others: report PORT {}", space.ticket().await?);
+    println!("others: report PORT {}", edge.ticket().await?);
     Ok(axum::serve(listener, routes).await?)
 }
 

@@ -12,6 +12,7 @@
 //! - `known_edges.rs`: the other edges, as far as a restart or a ticket needs them.
 //! - `readiness.rs`, `status.rs`, `checks.rs`: whether each edge is able to serve.
 //! - `publishing.rs`, `copies.rs`: a published folder, and the edges' copies of it.
+//! - `versions.rs`: the version before that folder.
 //! - `partners.rs`: read-only edges.
 //! - `hosts.rs`: the calls that carry certificates.
 //! - `warming.rs`: prefetching pages before clients request them.
@@ -44,6 +45,7 @@ mod settings;
 mod sharing;
 mod state;
 mod status;
+mod versions;
 mod warming;
 mod writes;
 

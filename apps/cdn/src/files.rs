@@ -1,13 +1,13 @@
 //! An origin that serves a published folder.
 
-use std::{fmt, ops::Range, sync::Arc};
+use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
 use aether_core::BlobId;
 use aether_mesh::blobs::{BlobStatus, Blobs, Collection, Entry, MAX_READ};
 use futures::stream;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body::Frame;
-use tokio::sync::OnceCell;
+use tokio::{sync::OnceCell, time::timeout};
 
 use crate::{
     body::{Body, CHUNK, Failure},
@@ -19,6 +19,8 @@ use crate::{
 const CHUNK_SIZE: u64 = 1 << 20;
 // A chunk must fit in a single read.
 const _: () = assert!(CHUNK_SIZE <= MAX_READ);
+/// How long a request waits for the list of the previous version's files.
+const PREVIOUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The files of a [`Collection`], each fetched from any peer that has it and verified by hash.
 #[derive(Clone)]
@@ -26,6 +28,8 @@ pub struct Files {
     blobs: Blobs,
     root: BlobId,
     list: Arc<OnceCell<Collection>>,
+    /// The version before, whose assets are still served.
+    previous: Option<Arc<Self>>,
 }
 
 impl fmt::Debug for Files {
@@ -37,7 +41,29 @@ impl fmt::Debug for Files {
 impl Files {
     /// Serves the collection with the id `root`.
     pub fn new(blobs: Blobs, root: BlobId) -> Self {
-        Self { blobs: blobs.within(root), root, list: Arc::default() }
+        Self { blobs: blobs.within(root), root, list: Arc::default(), previous: None }
+    }
+
+    /// Also serves the assets that only the previous version has, for pages that are still open.
+    pub(crate) fn after(self, previous: Option<Self>) -> Self {
+        Self { previous: previous.map(Arc::new), ..self }
+    }
+
+    /// Looks up a path, and returns the version that has answered.
+    async fn look_up(&self, path: &str) -> Result<(&Self, Found), Failure> {
+        let found = find(self.list().await?, path);
+        let (Found::Missing(_), Some(previous)) = (&found, &self.previous) else {
+            return Ok((self, found));
+        };
+        // A version that this edge doesn't have yet must not delay the answer for long.
+        let list = match is_asset(path) {
+            true => timeout(PREVIOUS_TIMEOUT, previous.list()).await.ok().and_then(Result::ok),
+            false => None,
+        };
+        Ok(match list.map(|list| find(list, path)) {
+            Some(file @ Found::File(..)) => (previous, file),
+            _ => (self, found),
+        })
     }
 
     async fn list(&self) -> Result<&Collection, Failure> {
@@ -63,6 +89,15 @@ impl Files {
             _ => format!("{kind}; charset=utf-8"),
         })
     }
+}
+
+/// Whether a path names something that a page loads, unlike a page, a document or a hidden file.
+fn is_asset(path: &str) -> bool {
+    let kind = mime_guess::from_path(path).first_or_octet_stream();
+    let is_media = ["audio", "font", "image", "video"].contains(&kind.type_().as_str());
+    let endings = ["css", "javascript", "json", "wasm", "font-woff", "font-sfnt"];
+    let path = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+    (is_media || endings.contains(&kind.subtype().as_str())) && !path.contains("/.")
 }
 
 /// Returns a body that streams a part of a blob, in pieces of this size.
@@ -129,7 +164,8 @@ impl Origin for Files {
         let response = response
             .header("cdn-cache-control", "max-age=31536000")
             .header(header::CACHE_CONTROL, "no-cache");
-        let (status, name, entry) = match find(self.list().await?, request.uri().path()) {
+        let (version, found) = self.look_up(request.uri().path()).await?;
+        let (status, name, entry) = match found {
             Found::File(name, entry) => (StatusCode::OK, name, entry),
             Found::Missing(Some(entry)) => (StatusCode::NOT_FOUND, "404.html".to_owned(), entry),
             Found::Missing(None) => {
@@ -147,7 +183,7 @@ impl Origin for Files {
         };
         let response = response
             .status(status)
-            .header(header::CONTENT_TYPE, self.media_type(&name, entry).await?)
+            .header(header::CONTENT_TYPE, version.media_type(&name, entry).await?)
             .header(header::CONTENT_LENGTH, entry.size)
             .header(header::ACCEPT_RANGES, "bytes")
             .header(header::ETAG, format!("\"{}\"", entry.id));
@@ -160,7 +196,7 @@ impl Origin for Files {
                 _ => (status, 0..entry.size),
             };
             *response.status_mut() = status;
-            let blobs = self.blobs.clone();
+            let blobs = version.blobs.clone();
             // What is here already is read in small pieces, since a slow client holds on to them.
             let is_here = matches!(blobs.status(&entry.id), BlobStatus::Complete { .. });
             let piece = if is_here { CHUNK } else { CHUNK_SIZE };

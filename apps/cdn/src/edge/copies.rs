@@ -2,7 +2,8 @@
 //!
 //! Every edge fetches and pins the whole folder if it fits its quota, and fetches again what it
 //! loses. So a copy that is lost with its edge is replaced as soon as another edge joins. While a
-//! folder is being published, edges hold it beside the one that they serve.
+//! folder is being published, edges hold it beside the one that they serve. Otherwise they hold the
+//! previous version, if there is room. Older ones are deleted.
 //!
 //! An edge without a whole copy fetches files as visitors ask for them. It tries that by itself,
 //! since another edge's word that it holds the files doesn't show that they arrive.
@@ -85,14 +86,31 @@ impl Copies {
     }
 }
 
+fn root_of(source: &Source) -> Option<BlobId> {
+    let Source::Files(id) = source else { return None };
+    id.parse().ok()
+}
+
 impl State {
+    fn served_folder(&self) -> Option<BlobId> {
+        root_of(&self.source.as_ref()?.0)
+    }
+
+    /// Whether the served folder, if there is one, is here, and no other is being published.
+    fn is_settled(&self) -> bool {
+        let served = self.served_folder();
+        served.is_none_or(|root| self.copies.states.get(&root) == Some(&CopyState::Held))
+            && self.copies.announced.is_empty()
+    }
+
     fn wanted_folders(&mut self, now: Instant) -> BTreeSet<BlobId> {
-        self.copies.announced.retain(|_, (_, asked)| now < *asked + LEASE);
-        let served = match &self.source {
-            Some((Source::Files(id), _)) => id.parse().ok(),
-            _ => None,
-        };
-        self.copies.announced.values().map(|(root, _)| *root).chain(served).collect()
+        let (served, previous) = (self.served_folder(), self.previous_source().and_then(root_of));
+        // Once a folder is served, its announcement has done its job.
+        self.copies
+            .announced
+            .retain(|_, (root, asked)| now < *asked + LEASE && Some(*root) != served);
+        let announced = self.copies.announced.values().map(|(root, _)| *root);
+        announced.chain(served).chain(previous.filter(|_| self.is_settled())).collect()
     }
 }
 
@@ -120,8 +138,9 @@ impl Edge {
         let mut tasks = JoinSet::new();
         let mut running = BTreeMap::<BlobId, AbortHandle>::new();
         let mut pinned = None;
+        let mut released = BTreeSet::new();
         loop {
-            let wanted = {
+            let (wanted, is_settled) = {
                 let mut state = self.state();
                 let wanted = state.wanted_folders(instant());
                 state.copies.stalled.retain(|root| wanted.contains(root));
@@ -134,29 +153,63 @@ impl Edge {
                     }
                     is_current
                 });
-                for root in &wanted {
-                    states.entry(*root).or_insert(CopyState::Fetching);
-                    let start = || tasks.spawn(self.clone().keep_copy(*root));
-                    running.entry(*root).or_insert_with(start);
-                }
                 wanted
+                    .iter()
+                    .for_each(|root| _ = states.entry(*root).or_insert(CopyState::Fetching));
+                (wanted, state.is_settled())
             };
             while tasks.try_join_next().is_some() {}
-            if pinned.as_ref() != Some(&wanted) && self.unpin_except(&wanted).await.is_ok() {
-                pinned = Some(wanted);
+            if pinned.as_ref() != Some(&wanted)
+                && self.unpin_except(&wanted, &mut released).await.is_ok()
+            {
+                pinned = Some(wanted.clone());
+            }
+            // Only now, so that a new folder has the room of those that were released.
+            for root in &wanted {
+                running.entry(*root).or_insert_with(|| tasks.spawn(self.clone().keep_copy(*root)));
+            }
+            // Until then, the files that the folders share may have no pin.
+            if is_settled && !released.is_empty() && wanted.iter().all(|root| self.is_pinned(root))
+            {
+                for root in std::mem::take(&mut released).difference(&wanted) {
+                    self.delete_folder(*root).await;
+                }
             }
             // Can't fail: `self` owns the sender.
             let _ = updates.changed().await;
         }
     }
 
-    async fn unpin_except(&self, wanted: &BTreeSet<BlobId>) -> Result<(), PinError> {
+    async fn unpin_except(
+        &self,
+        wanted: &BTreeSet<BlobId>,
+        released: &mut BTreeSet<BlobId>,
+    ) -> Result<(), PinError> {
         let blobs = self.inner.node.blobs();
         let name = self.pin_name();
         for pin in blobs.pins().iter().filter(|pin| pin.name == name && !wanted.contains(&pin.id)) {
             blobs.unpin(pin.id, &name).await?;
+            released.insert(pin.id);
         }
         Ok(())
+    }
+
+    fn is_pinned(&self, root: &BlobId) -> bool {
+        let name = self.pin_name();
+        self.inner.node.blobs().pins().iter().any(|pin| pin.id == *root && pin.name == name)
+    }
+
+    /// Deletes a folder's files, except those that are pinned or being read.
+    async fn delete_folder(&self, root: BlobId) {
+        let store = self.inner.node.blobs().store().clone();
+        let delete = move || {
+            let list = store.collection(&root).unwrap_or_default();
+            for id in list.iter().map(|(_, file)| file.id).chain([root]) {
+                // What stays is evicted when its room is needed.
+                let _ = store.remove(&id);
+            }
+        };
+        let _ = aether_task::spawn_blocking(delete).await;
     }
 
     async fn keep_copy(self, root: BlobId) {
@@ -194,6 +247,7 @@ impl Edge {
         let mut state = self.state();
         if let Some(known) = state.copies.states.get_mut(&root).filter(|known| **known != new) {
             *known = new;
+            self.inner.updates.send_replace(());
             self.wake();
         }
     }
@@ -219,9 +273,7 @@ impl Edge {
         let missing: BTreeMap<_, _> = missing.map(|(_, file)| (file.id, file.size)).collect();
         if !missing.is_empty() {
             self.note_loss(root);
-            let name = self.pin_name();
-            let is_pinned = blobs.pins().iter().any(|pin| pin.id == root && pin.name == name);
-            if !is_pinned && !fits(&blobs, missing.values().copied()) {
+            if !self.is_pinned(&root) && !fits(&blobs, missing.values().copied()) {
                 return Err(CopyState::TooLarge);
             }
         }

@@ -51,6 +51,13 @@ pub enum EdgeError {
         /// The rejected path.
         path: String,
     },
+    /// The text isn't a host name.
+    #[error("invalid host {host:?}: expected one name such as www.example.org, without a scheme")]
+    #[non_exhaustive]
+    Host {
+        /// The rejected text.
+        host: String,
+    },
     /// Too many purges were given at once.
     #[error(
         "too many purges at once: {count} with {bytes} bytes, and the limits are 1000 and 400 KiB; \
@@ -132,6 +139,9 @@ pub enum EdgeError {
         /// Why each other edge doesn't.
         reasons: Vec<String>,
     },
+    /// The site keeps no version before its present one.
+    #[error("nothing to go back to: the site keeps no version before its present one")]
+    NoPrevious,
     /// A fixed DNS record can't be added or removed.
     #[error("invalid DNS record for {name}: {reason}")]
     #[non_exhaustive]

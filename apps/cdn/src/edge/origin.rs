@@ -142,14 +142,13 @@ impl Edge {
                     Some(self.inner.loop_mark),
                 )?)
             }
-            Source::Files(id) => {
-                let root: BlobId = id.parse().map_err(|_| EdgeError::Files { id: id.clone() })?;
-                SiteOrigin::Files(Files::new(
-                    self.inner.node.blobs().look_for(SEARCH_TIMEOUT),
-                    root,
-                ))
-            }
+            Source::Files(id) => SiteOrigin::Files(self.files(id)?),
         })
+    }
+
+    pub(super) fn files(&self, id: &str) -> Result<Files, EdgeError> {
+        let root: BlobId = id.parse().map_err(|_| EdgeError::Files { id: id.to_owned() })?;
+        Ok(Files::new(self.inner.node.blobs().look_for(SEARCH_TIMEOUT), root))
     }
 
     /// Returns when this edge last refused a request because the site's origin leads back to the
@@ -168,7 +167,7 @@ impl Edge {
             Given::None | Given::Several => None,
         };
         let own = self.own.clone().or_else(given).map(SiteOrigin::Own);
-        let origin = own.or_else(|| state.source.as_ref().map(|(_, source)| source.clone()));
+        let origin = own.or_else(|| state.origin());
         origin.ok_or_else(|| "the site has no origin or folder configured yet".into())
     }
 

@@ -285,6 +285,8 @@ impl Edge {
     fn rows_after(&self, after: String, has_dns: bool) -> Result<Vec<(String, Record)>, Failure> {
         let is_sent = |(_, record): &(String, Record)| match record {
             Record::Edge | Record::Partner(_) | Record::FirstSource(_) => false,
+            // A partner of an earlier release couldn't decode the page.
+            Record::Previous { .. } => false,
             Record::Dns(_) => has_dns,
             _ => true,
         };

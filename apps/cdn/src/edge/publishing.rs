@@ -37,6 +37,9 @@ pub struct PublishOptions {
     /// How many of the site's own edges must hold the files, this one included. Default: 2, unless
     /// the site has only one.
     pub copies: Option<NonZeroUsize>,
+    /// Whether to delete the previous version at once. By default its scripts, styles and media are
+    /// still served, for pages that are open, and the site can [go back](Edge::roll_back) to it.
+    pub drops_previous: bool,
 }
 
 impl PublishOptions {
@@ -129,7 +132,7 @@ impl Edge {
     ) -> Result<Published, EdgeError> {
         self.check_may_write()?;
         let folder = folder.into();
-        let copies = options.copies;
+        let PublishOptions { copies, drops_previous, .. } = options;
         let left_out = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&left_out);
         let admits = move |path: &str| {
@@ -150,7 +153,7 @@ impl Edge {
         }
         let holders = self.spread(added.id(), copies, progress).await?;
         let id = added.id().to_string();
-        let receipt = self.switch_source(Source::Files(id.clone())).await?;
+        let receipt = self.switch_source(Source::Files(id.clone()), !drops_previous).await?;
         Ok(Published { id, files: added.files(), left_out, holders, receipt })
     }
 

@@ -121,12 +121,14 @@ impl Edge {
     /// `host` is a name such as `north.shop.example`. An edge of an earlier release purges all.
     ///
     /// # Errors
-    /// As for `purge_many`.
+    /// As for `purge_many`, or `host` isn't a host name.
     pub async fn purge_host(
         &self,
         host: &str,
         purges: &[Purge],
     ) -> Result<ChangeReport, EdgeError> {
+        let is_name = host.parse::<http::uri::Authority>().is_ok() && !host.contains(['*', '@']);
+        is_name.then_some(()).ok_or_else(|| EdgeError::Host { host: host.to_owned() })?;
         self.purge_for(Some(host_name(host).to_ascii_lowercase()), purges).await
     }
 

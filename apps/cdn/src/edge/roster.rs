@@ -383,6 +383,13 @@ impl Roster {
         statuses.filter(move |status| !is_leaving(status.state)).map(|status| status.peer)
     }
 
+    /// Whether an edge has reported on its names, and had no certificate for this one.
+    pub(super) fn lacks_certificate(&self, id: &PeerId, name: &str) -> bool {
+        let names = self.0.get(id).and_then(|peer| peer.presence.as_ref()).map(|told| &told.names);
+        let listed = names.map(|names| &names.listed).filter(|listed| !listed.is_empty());
+        listed.is_some_and(|listed| listed.get(name).is_none_or(|state| !state.is_certified))
+    }
+
     /// Returns each edge's status for one name, or else for the site.
     pub(super) fn statuses(&self, name: Option<&str>) -> impl Iterator<Item = EdgeStatus> {
         self.0.iter().map(move |(id, peer)| {

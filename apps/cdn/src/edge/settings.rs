@@ -78,12 +78,17 @@ impl Edge {
             // The edges go on fetching the files afterwards.
             let _ = tokio::time::timeout(SPREAD_TIMEOUT, self.spread(root, None, drop)).await;
         }
-        self.switch_source(source).await
+        self.switch_source(source, true).await
     }
 
-    pub(super) async fn switch_source(&self, source: Source) -> Result<Receipt, EdgeError> {
-        let purge = Purge { scope: Scope::All, is_soft: false };
-        self.publish(vec![(SOURCE.to_owned(), Record::Source(source))], purge).await
+    pub(super) async fn switch_source(
+        &self,
+        source: Source,
+        keeps_previous: bool,
+    ) -> Result<Receipt, EdgeError> {
+        let mut records = Vec::from_iter(self.state().previous_row(&source, keeps_previous));
+        records.push((SOURCE.to_owned(), Record::Source(source)));
+        self.publish(records, Purge { scope: Scope::All, is_soft: false }).await
     }
 
     /// Gives the site a source that yields to any that another edge has set or suggested before.

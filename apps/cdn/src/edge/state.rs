@@ -24,6 +24,7 @@ use super::{
     readiness::Condition,
     roster::{Change, Location, Presence, Roster},
     status::Revision,
+    versions::Previous,
     writes::Writes,
 };
 use crate::{
@@ -39,6 +40,9 @@ pub(super) const SOURCE: &str = "source";
 /// Key of the row that holds the source which a site has until it is given one.
 #[cfg(feature = "hosting")]
 pub(super) const FIRST_SOURCE: &str = "first source";
+/// Key of the row that holds the source before the published folder. It begins with [`SOURCE`], so
+/// that both are applied together.
+pub(super) const PREVIOUS: &str = "source before";
 /// Key of the row that holds the maintenance page.
 pub(super) const MAINTENANCE: &str = "maintenance";
 /// Key prefix of the rows that hold rules. The rest of the key is the rule's own.
@@ -73,6 +77,11 @@ pub(super) enum Record {
     Dns(Option<DnsRecord>),
     /// A source that counts only while the site has no other. Of several, the earliest does.
     FirstSource(Source),
+    /// The source that the site had before the folder with the id `folder`, if it is kept.
+    Previous {
+        folder: String,
+        source: Option<Source>,
+    },
 }
 
 /// A purge that an edge has applied.
@@ -91,6 +100,7 @@ pub(super) struct State {
     pub(super) source: Option<(Source, SiteOrigin)>,
     /// Whether the site has been given a source, which then replaces its first one.
     pub(super) has_source_row: bool,
+    pub(super) previous: Option<Previous>,
     /// The origins that the program has put behind this edge.
     pub(super) given: Given,
     /// The rules, by their keys.
@@ -355,6 +365,9 @@ impl Edge {
             }
             Record::FirstSource(_) if state.has_source_row => {}
             Record::FirstSource(latest) => return self.apply_first_source(state, &row, latest),
+            Record::Previous { folder, source } => {
+                state.previous = source.and_then(|source| self.keep_previous(folder, source));
+            }
             Record::Purged { .. } => {}
         }
         false

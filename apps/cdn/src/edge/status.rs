@@ -84,6 +84,16 @@ impl Edge {
         let partner = self.inner.partner.as_ref().map(|ticket| ticket.name().to_owned());
         let own = state.presence.status(self.inner.node.id(), partner, name);
         let others = state.roster.statuses(name).filter(|other| state.is_member(&other.peer));
+        // A silent edge knows no name that has come since. If DNS named it, orders would fail.
+        let uncertified = name.filter(|_| own.obstacles.contains(&Obstacle::NoCertificate));
+        let others = others.map(|mut other| {
+            let lacks =
+                uncertified.is_some_and(|name| state.roster.lacks_certificate(&other.peer, name));
+            if lacks && other.state == EdgeState::Silent && other.obstacles.is_empty() {
+                other.obstacles.push(Obstacle::NoCertificate);
+            }
+            other
+        });
         [own].into_iter().chain(others).collect()
     }
 

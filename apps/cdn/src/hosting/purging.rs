@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 use super::{HostedSite, SiteHost};
 use crate::{
     edge::{ChangeReport, EdgeError},
+    keys::host_name,
     purge::{Purge, Scope, split_url},
 };
 
@@ -51,6 +52,20 @@ impl SiteHost {
         }
         all.confirmed.retain(|peer| !all.missed.contains(peer));
         Ok(all)
+    }
+
+    /// Like [`Edge::purge_host`](crate::Edge::purge_host), at the additional site that has this host
+    /// name, or else at `site`.
+    ///
+    /// # Errors
+    /// Fails without purging anything if a purge is invalid, or this node may not write to the site.
+    pub async fn purge_host(
+        &self,
+        site: &HostedSite,
+        host: &str,
+        purges: &[Purge],
+    ) -> Result<ChangeReport, EdgeError> {
+        self.site(host_name(host)).as_deref().unwrap_or(site).edge().purge_host(host, purges).await
     }
 
     fn site_named_in(&self, scope: &Scope) -> Option<Arc<HostedSite>> {

@@ -64,7 +64,10 @@ async fn a_lost_file_is_fetched_again_and_an_old_folder_is_released() {
     let first = founder("cdn repairs").await;
     let second = first.join(node("cdn repairs"), 2).await;
     publish(&first, &folder(&["a"], "1")).await.unwrap();
-    let id = publish(&first, &folder(&["a"], "2")).await.unwrap().id;
+    let mut options = PublishOptions::default();
+    options.drops_previous = true;
+    let new = folder(&["a"], "2");
+    let id = first.edge().publish_folder(new.path(), options, drop).await.unwrap().id;
     let blobs = second.node.blobs();
     let pinned = || blobs.pins().iter().map(|pin| pin.id.to_string()).collect::<Vec<_>>();
     until("one pin", async || pinned() == [id.clone()]).await;
@@ -167,5 +170,33 @@ async fn hidden_files_are_published_only_if_asked_for() {
     for paths in [&hidden[..2], &[]] {
         let error = publish(&edge, &self::folder(paths, "")).await.unwrap_err();
         assert!(matches!(error, EdgeError::NoFiles { .. }), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_previous_version_keeps_its_assets_and_can_come_back() {
+    let first = founder("cdn versions").await;
+    let second = first.join(node("cdn versions"), 2).await;
+    assert!(matches!(first.edge().roll_back().await, Err(EdgeError::NoPrevious)));
+    for version in ["1", "2", "3", "3"] {
+        let own = ["js", "woff2", "html", "pdf"].map(|kind| format!("{version}.{kind}"));
+        let paths: Vec<&str> = own.iter().map(String::as_str).chain(["index.html"]).collect();
+        publish(&first, &folder(&paths, version)).await.unwrap();
+    }
+    let status = async |path| second.get(path).await.0;
+    for (path, expected) in
+        [("/2.js", 200), ("/2.woff2", 200), ("/2.html", 404), ("/2.pdf", 404), ("/1.js", 404)]
+    {
+        assert_eq!(status(path).await, expected, "{path}");
+    }
+    for edge in [&first, &second] {
+        let oldest = BlobId::of(b"1.js1");
+        until("its deletion", async || edge.node.blobs().status(&oldest) == BlobStatus::Absent)
+            .await;
+    }
+    for version in ["2", "3"] {
+        second.edge().roll_back().await.unwrap();
+        assert_eq!(first.get("/").await.1, format!("index.html{version}"));
+        assert_eq!([status("/2.js").await, status("/3.js").await], [200, 200]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{Read, Write as _},
+    io::{self, BufReader, Read, Write as _},
     path::Path,
 };
 
@@ -94,8 +94,19 @@ impl BlobStore {
         })
     }
 
+    /// Returns a file's content if the store has it. Hashing costs far less than a synced write.
+    fn find_file(&self, path: &Path) -> io::Result<Option<Added>> {
+        let mut hasher = blake3::Hasher::new();
+        let size =
+            io::copy(&mut BufReader::with_capacity(64 << 10, File::open(path)?), &mut hasher)?;
+        let id = BlobId::from_bytes(*hasher.finalize().as_bytes());
+        let known = BlobGuard::existing(&self.inner, &id).filter(BlobGuard::is_complete);
+        Ok(known.map(|in_use| Added::file(in_use, size)))
+    }
+
     /// Adds a folder as a [`Collection`], with the files that `admits` accepts. It gets each path
     /// within the folder, such as `a/b.txt`. What lies in a folder that it refuses is never read.
+    /// Files that the store has already are only hashed.
     pub fn add_folder(
         &self,
         path: &Path,
@@ -108,8 +119,13 @@ impl BlobStore {
         let mut children = Vec::new();
         let mut done = 0;
         for name in names {
-            let added = self.add_file(&path.join(&name), &mut |bytes| progress(done + bytes))?;
+            let file = path.join(&name);
+            let added = match self.find_file(&file).map_err(FileError::at(file.clone()))? {
+                Some(known) => known,
+                None => self.add_file(&file, &mut |bytes| progress(done + bytes))?,
+            };
             done += added.size;
+            progress(done);
             collection.insert(name, Entry { id: added.id(), size: added.size })?;
             children.push(added.in_use);
         }

@@ -55,6 +55,11 @@ impl Client {
         self.json(self.http.put(url).json(source).timeout(TIMEOUT)).await
     }
 
+    /// Goes back to what a site served before its published folder.
+    pub async fn roll_back_site(&self, host: Option<&str>) -> Result<SiteReceipt, ClientError> {
+        self.json(self.http.post(self.site_url(Some("rollback"), host)?).timeout(TIMEOUT)).await
+    }
+
     /// Sets or removes a caching rule for part of a site.
     pub async fn set_rule(
         &self,

@@ -29,6 +29,9 @@ pub struct SitePublish {
     #[serde(default)]
     #[schema(value_type = Option<usize>, minimum = 1)]
     pub copies: Option<NonZeroUsize>,
+    /// Delete the previous version at once, instead of serving its assets to pages that are open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drop_previous: bool,
 }
 
 impl SitePublish {
@@ -38,7 +41,7 @@ impl SitePublish {
     /// Fails if the path isn't valid UTF-8.
     pub fn new(folder: &Path) -> Result<Self, ClientError> {
         let path = path_str(folder)?.to_owned();
-        Ok(Self { path, hidden: false, include: Vec::new(), copies: None })
+        Ok(Self { path, hidden: false, include: Vec::new(), copies: None, drop_previous: false })
     }
 }
 

@@ -26,6 +26,9 @@ pub struct SitePurges {
     /// Keep the cached responses, and reuse them if the origin confirms that they are still valid
     /// or if the origin fails.
     pub soft: bool,
+    /// Purge only what is stored for this host name, and not for the site's other hosts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub only_host: Option<String>,
 }
 
 impl SitePurges {

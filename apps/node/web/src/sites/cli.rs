@@ -132,6 +132,8 @@ pub enum SiteCommand {
         #[command(flatten)]
         place: SiteArgs,
     },
+    /// Go back to what the site served before its published folder; a second call undoes that
+    Rollback(SiteArgs),
     /// Set the site's origin server, or several servers with the same content
     Origin {
         /// The servers' URLs, such as https://example.org
@@ -236,6 +238,10 @@ pub struct PublishArgs {
     #[arg(long, value_name = "COUNT")]
     #[arg(value_parser = typed::number::<NonZeroUsize>)]
     pub(crate) copies: Option<NonZeroUsize>,
+    /// Delete the previous version at once, instead of serving its scripts, styles and media to
+    /// pages that are still open
+    #[arg(long)]
+    pub(crate) drop_previous: bool,
 }
 
 /// Arguments that select a node and one of its sites.

@@ -49,6 +49,11 @@ async fn run(common: &Common, command: SiteCommand) -> anyhow::Result<()> {
             print_receipt(common.output, &node.explain(receipt)?)
         }
         SiteCommand::Publish { what, place } => publish::publish(common, &place, what).await,
+        SiteCommand::Rollback(SiteArgs { host, remote }) => {
+            let node = Connected::new(common, &remote)?;
+            let receipt = node.client.roll_back_site(host.as_deref()).await;
+            print_receipt(common.output, &node.explain(receipt)?)
+        }
         SiteCommand::Origin { urls, health, place: SiteArgs { host, remote } } => {
             let node = Connected::new(common, &remote)?;
             let source = SiteSource::Servers { urls, health };

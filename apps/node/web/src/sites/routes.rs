@@ -13,11 +13,12 @@ use aether_cdn::{
     EdgeError,
     hosting::{HostedSite, SiteHost},
 };
+use aether_mesh::access::Role;
 use aether_node_api::{
     problem::Problem,
     sites::{Site, SiteMaintenance, SiteMeant, SiteReceipt, SiteRule, SiteServer, SiteSource},
 };
-use aether_node_frame::server::{Routes, Tag};
+use aether_node_frame::server::{Input, Routes, Tag};
 use aether_node_spaces::spaces::routes::open_problem;
 use axum::{
     Json,
@@ -35,17 +36,18 @@ pub(super) fn table() -> Routes {
         .reader(routes!(summary::list))
         .writer(routes!(show))
         .writer(routes!(cache::explain))
-        .writer(routes!(maintenance))
+        .with(Role::Writer, Input::LARGE, routes!(maintenance))
         .writer(routes!(cache::purge))
-        .writer(routes!(cache::rule, cache::change_rule))
+        .with(Role::Writer, Input::LARGE, routes!(cache::rule, cache::change_rule))
         .writer(routes!(cache::explain_rules))
-        .writer(routes!(cache::purge_many))
+        .with(Role::Writer, Input::LARGE, routes!(cache::purge_many))
         .writer(routes!(source))
-        .writer(routes!(cache::warm))
+        .with(Role::Writer, Input::LARGE, routes!(cache::warm))
         .admin(routes!(publishing::publish))
+        .writer(routes!(publishing::roll_back))
         .writer(routes!(dns::list, dns::add, dns::remove))
         .writer(routes!(edges::details))
-        .writer(routes!(cache::pattern))
+        .with(Role::Writer, Input::LARGE, routes!(cache::pattern))
         .writer(routes!(edges::drain))
         .writer(routes!(partners::invite, partners::revoke))
         .writer(routes!(partners::allow_certificates, partners::withhold_certificates))
@@ -146,13 +148,17 @@ fn problem(error: EdgeError) -> Problem {
         EdgeError::Upstream(_)
         | EdgeError::DnsRecord { .. }
         | EdgeError::Files { .. }
+        | EdgeError::Host { .. }
         | EdgeError::Page
         | EdgeError::Path { .. }
         | EdgeError::Partner(_)
         | EdgeError::PathRule { .. }
         | EdgeError::TooManyPurges { .. }
         | EdgeError::Rule { .. } => StatusCode::UNPROCESSABLE_ENTITY,
-        EdgeError::NoSettings | EdgeError::ClockAhead { .. } => StatusCode::CONFLICT,
+        EdgeError::NoSettings
+        | EdgeError::NoPrevious
+        | EdgeError::TooFewCopies { .. }
+        | EdgeError::ClockAhead { .. } => StatusCode::CONFLICT,
         EdgeError::OnlyServes => StatusCode::FORBIDDEN,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };

@@ -183,3 +183,16 @@ fn what_is_read_may_begin_and_end_anywhere() {
         assert_eq!(byte[0], content[at as usize]);
     }
 }
+
+#[test]
+fn a_folder_is_added_again_without_room_for_its_files() {
+    let files = tempfile::tempdir().unwrap();
+    fs::write(files.path().join("large"), content(40 * GROUP, 1)).unwrap();
+    let options = Options { quota: 60 * GROUP, ..Default::default() };
+    let store = BlobStore::temporary(options).unwrap();
+    let first = store.add_path(files.path(), &mut |_| {}).unwrap();
+    fs::write(files.path().join("small"), "new").unwrap();
+    let mut read = 0;
+    let second = store.add_path(files.path(), &mut |bytes| read = bytes).unwrap();
+    assert_eq!((first.files(), second.files(), read), (1, 2, 40 * GROUP + 3));
+}

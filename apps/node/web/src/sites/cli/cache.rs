@@ -87,6 +87,9 @@ pub struct PurgeArgs {
     /// valid or if the origin fails
     #[arg(long)]
     pub(crate) soft: bool,
+    /// Purge only what is stored for this host name [default: all hosts of the site]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) only_host: Option<String>,
     /// Exit with 1 if an edge has not confirmed or a purge has matched nothing
     #[arg(long, value_name = "WHAT", num_args = 0..=1)]
     #[arg(require_equals = true, default_missing_value = "all")]

@@ -37,6 +37,7 @@ pub(super) async fn publish(
     request.hidden = args.hidden;
     request.include = args.include;
     request.copies = args.copies;
+    request.drop_previous = args.drop_previous;
     let events = match node.client.publish_site(host, &request).await {
         Err(ClientError::Refused(problem)) if problem.status == 404 => {
             bail!("the node runs an earlier release, which would publish hidden files: upgrade it")

@@ -26,7 +26,8 @@ pub(super) async fn run(common: &Common, place: &SiteArgs, args: PurgeArgs) -> a
     let requests = requests(args.scopes, args.soft)?;
     let node = Connected::new(common, &place.remote)?;
     let mut total: Option<SitePurged> = None;
-    for request in requests {
+    for mut request in requests {
+        request.only_host.clone_from(&args.only_host);
         let purged = send(&node, place.host.as_deref(), request).await;
         let purged = purged.map_err(|error| match total {
             Some(_) => error.context("only the first part of the list was purged"),

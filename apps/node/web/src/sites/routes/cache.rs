@@ -210,14 +210,18 @@ pub(super) async fn purge_many(
     Json(purges): Json<SitePurges>,
 ) -> Result<Json<SitePurged>, Problem> {
     let site = find_site(&api, &query)?;
+    let only_host = purges.only_host.clone();
     let purges = purges.into_purges();
     if purges.is_empty() {
         return Err(invalid(
             "nothing to purge: specify `urls`, `prefixes`, `tags` or `all`".to_owned(),
         ));
     }
-    let report = site_host(&api)?.purge_many(&site, &purges).await.map_err(problem)?;
-    Ok(Json(SitePurged::new(&purges, &report)))
+    let report = match only_host {
+        Some(host) => site_host(&api)?.purge_host(&site, &host, &purges).await,
+        None => site_host(&api)?.purge_many(&site, &purges).await,
+    };
+    Ok(Json(SitePurged::new(&purges, &report.map_err(problem)?)))
 }
 
 fn invalid(why: String) -> Problem {

@@ -1,4 +1,4 @@
-//! The route that publishes a folder.
+//! The routes that publish a folder, and go back to the version before it.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use aether_cdn::{EdgeError, PublishOptions, PublishProgress};
 use aether_node_api::{
     problem::Problem,
     sites::{
-        SiteMeant,
+        SiteMeant, SiteReceipt,
         publishing::{SitePublish, SitePublishEvent},
     },
 };
@@ -20,7 +20,7 @@ use axum::{
 use futures::Stream;
 use tokio::sync::mpsc;
 
-use super::find_site;
+use super::{find_site, problem};
 use crate::sites::Api;
 
 /// Makes a folder on the node's machine a site's content, without its hidden files. The other edges
@@ -37,7 +37,7 @@ use crate::sites::Api;
 pub(super) async fn publish(
     State(api): State<Api>,
     Query(query): Query<SiteMeant>,
-    Json(SitePublish { path, hidden, include, copies, .. }): Json<SitePublish>,
+    Json(SitePublish { path, hidden, include, copies, drop_previous, .. }): Json<SitePublish>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let site = find_site(&api, &query)?;
@@ -50,6 +50,7 @@ pub(super) async fn publish(
     options.hidden = hidden;
     options.include = include;
     options.copies = copies;
+    options.drops_previous = drop_previous;
     let (sender, events) = mpsc::channel(16);
     let steps = sender.clone();
     let progress = move |step| {
@@ -71,6 +72,21 @@ pub(super) async fn publish(
         let _ = sender.send(last).await;
     };
     Ok(api.events(permit, progress_stream(work, events, name)))
+}
+
+/// Goes back to what a site served before its published folder, on all edges. That folder becomes
+/// the previous version in turn.
+#[utoipa::path(post, path = "/v1/cdn/rollback", operation_id = "rollBackSite", params(SiteMeant),
+    responses(
+        (status = 200, body = SiteReceipt),
+        (status = 404, description = "The node doesn't serve the site.", body = Problem),
+        (status = 409, description = "No previous version is kept.", body = Problem),
+    ))]
+pub(super) async fn roll_back(
+    State(api): State<Api>,
+    Query(query): Query<SiteMeant>,
+) -> Result<Json<SiteReceipt>, Problem> {
+    Ok(Json(find_site(&api, &query)?.edge().roll_back().await.map_err(problem)?.into()))
 }
 
 const fn name(event: &SitePublishEvent) -> &'static str {
