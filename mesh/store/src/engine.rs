@@ -24,7 +24,7 @@ use crate::{
     synced::Synced,
 };
 
-/// Maximum total size of the engine's journals in bytes. All are replayed on open.
+/// Maximum total size of the engine's journals in bytes. All are replayed after a crash.
 const MAX_JOURNALS: u64 = 128 << 20;
 
 /// The folder in which the engine keeps one subfolder per keyspace, named by keyspace number.

@@ -15,7 +15,7 @@ use crate::{Batch, CommitError, Durability, Keyspace, Store, compaction};
 
 /// A key that is removed as the first write to a blank journal. The journal thus has a synced end
 /// whose loss is noticed, and tells a repair which writes the tables hold.
-const ANCHOR: &[u8] = b"\xffaether-store: erased";
+pub(crate) const ANCHOR: &[u8] = b"\xffaether-store: erased";
 
 /// The reason why an erasure is incomplete. No data is lost.
 #[derive(Debug, thiserror::Error)]

@@ -15,13 +15,17 @@ use crate::{
     Batch, Faults, Marker,
     batch::{Change, sort_and_dedup},
     compaction,
+    erasure::ANCHOR,
     folder::Folder,
-    journal::progress::Progress,
+    journal::{self, progress::Progress},
     log::LogFile,
     queue::{Group, Queue},
     throttle::{self, Throttle},
     views::Views,
 };
+
+/// The bytes of journals that a clean shutdown may leave for the next start to replay.
+pub(crate) const MAX_JOURNALS_AT_CLOSE: u64 = 4 << 20;
 
 /// The reason why a commit wasn't acknowledged.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -169,6 +173,9 @@ pub(crate) struct Disk {
 /// Runs the storage thread until the last handle is dropped and the queue is empty.
 pub(crate) fn run(shared: &Shared, queue: &Queue, mut throttle: Throttle) {
     queue.run(|group| shared.commit(group, &mut throttle));
+    if let Err(error) = shared.shorten_journals() {
+        shared.fail(error);
+    }
     shared.finish();
     throttle.stop();
 }
@@ -510,6 +517,28 @@ impl Shared {
         self.progress().on_synced();
         if let Some(faults) = self.faults() {
             faults.synced_engine(&self.folder.engine())?;
+        }
+        Ok(())
+    }
+
+    /// Blanks long journals before closing, since the next start would replay all of them.
+    fn shorten_journals(&self) -> Result<(), WriteError> {
+        if self.check_poison().is_err() || !self.is_durable() || self.check_power().is_err() {
+            return Ok(());
+        }
+        self.persist(false)?;
+        let len: u64 = journal::ends(&self.folder.engine()).unwrap_or_default().values().sum();
+        if len <= MAX_JOURNALS_AT_CLOSE || self.check_capacity(len).is_err() {
+            return Ok(());
+        }
+        let mut disk = self.disk();
+        let lacks_anchor = |(_, rows): &(_, fjall::Keyspace)| matches!(rows.get(ANCHOR), Ok(None));
+        let Some(keyspace) = disk.keyspaces.iter().position(lacks_anchor) else { return Ok(()) };
+        self.flush_logs(&mut disk, true)?;
+        if compaction::flush_all(self).map_err(WriteError::Engine)? {
+            self.blank_journals()?;
+            let anchor = Change { keyspace, key: ANCHOR.into(), value: None };
+            self.write_changes(vec![anchor], &disk.keyspaces).map_err(WriteError::Engine)?;
         }
         Ok(())
     }

@@ -172,3 +172,20 @@ fn erasures_between_heavy_writes_and_crashes_lose_nothing() {
         faults.crash(0);
     }
 }
+
+#[test]
+fn a_clean_shutdown_leaves_no_long_journal_to_replay() {
+    let folder = tempfile::tempdir().unwrap();
+    let rows = crate::writer::MAX_JOURNALS_AT_CLOSE as usize / 2_000 + 1;
+    for life in 0..3 {
+        let (store, _) = open(folder.path());
+        let keyspace = store.keyspace("many").unwrap();
+        assert_eq!(keyspace.prefix(b"").count(), life * rows);
+        assert!(keyspace.engine.tree.active_memtable().len() <= 1, "rows were replayed");
+        let mut batch = Batch::new();
+        for row in life * rows..(life + 1) * rows {
+            batch.put(&keyspace, row.to_be_bytes(), &[1; 2_000]);
+        }
+        store.commit(batch, Durability::Buffered).wait().unwrap();
+    }
+}
