@@ -10,7 +10,7 @@ use aether_core::BlobId;
 
 use super::{
     BlobStore, Progress,
-    blob::BlobGuard,
+    blob::{BlobGuard, Kept},
     collection::{Collection, CollectionError, Entry},
     error::{AddError, FileError},
     index::Reservation,
@@ -22,7 +22,7 @@ use super::{
 pub struct Added {
     in_use: BlobGuard,
     /// The files, if a folder was added.
-    children: Vec<BlobGuard>,
+    children: Vec<Kept>,
     size: u64,
     is_collection: bool,
 }
@@ -127,7 +127,7 @@ impl BlobStore {
             done += added.size;
             progress(done);
             collection.insert(name, Entry { id: added.id(), size: added.size })?;
-            children.push(added.in_use);
+            children.push(Kept::new(&added.in_use));
         }
         let added = self.add_bytes(&collection.encode()?)?;
         Ok(Added { children, is_collection: true, ..added })

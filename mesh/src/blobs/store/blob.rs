@@ -5,7 +5,10 @@ use std::{
     io,
     ops::Range,
     path::PathBuf,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
 };
 
 use aether_core::BlobId;
@@ -140,7 +143,7 @@ pub(super) struct Source {
 #[derive(Debug)]
 pub(super) struct BlobInner {
     pub(super) state: State,
-    /// Open while the blob is in use.
+    /// Open while the blob has guards, other than those that only keep it.
     pub(super) files: Option<Arc<Files>>,
 }
 
@@ -148,6 +151,8 @@ pub(super) struct BlobInner {
 pub(super) struct Blob {
     pub(super) id: BlobId,
     inner: Mutex<BlobInner>,
+    /// The number of its [`Kept`] guards.
+    kept: AtomicU32,
     /// Notified when a thread has finished converting the partial blob into a complete one, or has
     /// failed to.
     finished: Condvar,
@@ -156,7 +161,7 @@ pub(super) struct Blob {
 impl Blob {
     pub(super) fn new(id: BlobId, state: State) -> Arc<Self> {
         let inner = Mutex::new(BlobInner { state, files: None });
-        Arc::new(Self { id, inner, finished: Condvar::new() })
+        Arc::new(Self { id, inner, kept: AtomicU32::new(0), finished: Condvar::new() })
     }
 
     /// Locks the blob. Lock order: the blob before the index, never the reverse.
@@ -196,12 +201,31 @@ impl Clone for BlobGuard {
 
 impl Drop for BlobGuard {
     fn drop(&mut self) {
-        let (is_last, trash) = self.store.index().release(&self.blob.id, &self.store.folder);
-        if is_last {
+        let (users, trash) = self.store.index().release(&self.blob.id, &self.store.folder);
+        if users <= self.blob.kept.load(Relaxed) {
             // This can race with a new user of the blob, which then simply reopens the files.
             self.blob.lock().files = None;
         }
         drop(trash);
+    }
+}
+
+/// A guard that only keeps a blob from being evicted. A folder may have more files than can be
+/// open.
+#[derive(Debug)]
+pub(super) struct Kept(BlobGuard);
+
+impl Kept {
+    pub(super) fn new(in_use: &BlobGuard) -> Self {
+        let kept = Self(in_use.clone());
+        in_use.blob.kept.fetch_add(1, Relaxed);
+        kept
+    }
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        self.0.blob.kept.fetch_sub(1, Relaxed);
     }
 }
 

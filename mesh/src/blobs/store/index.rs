@@ -169,18 +169,17 @@ impl Index {
         Some(blob)
     }
 
-    /// Decrements the blob's reference count. Returns whether it reached zero, and the files to
-    /// delete if the blob has no data.
-    pub(super) fn release(&mut self, id: &BlobId, folder: &Folder) -> (bool, Vec<TrashedFile>) {
+    /// Decrements the blob's reference count. Returns what is left of it, and the files to delete
+    /// if the blob has no data.
+    pub(super) fn release(&mut self, id: &BlobId, folder: &Folder) -> (u32, Vec<TrashedFile>) {
         self.update(id, |slot| slot.users -= 1);
-        let slot = self.slots.get(id);
-        let is_last = slot.is_some_and(|slot| slot.users == 0);
-        if !(is_last && slot.is_some_and(|slot| slot.charge == 0)) {
-            return (is_last, Vec::new());
+        let Some(slot) = self.slots.get(id) else { return (0, Vec::new()) };
+        if slot.users > 0 || slot.charge > 0 {
+            return (slot.users, Vec::new());
         }
         self.remove_slot(id);
         (
-            true,
+            0,
             folder.trash_all(id).unwrap_or_else(|error| {
                 tracing::warn!(
                     %error,

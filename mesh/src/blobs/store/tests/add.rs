@@ -196,3 +196,15 @@ fn a_folder_is_added_again_without_room_for_its_files() {
     let second = store.add_path(files.path(), &mut |bytes| read = bytes).unwrap();
     assert_eq!((first.files(), second.files(), read), (1, 2, 40 * GROUP + 3));
 }
+
+#[test]
+fn an_added_folder_keeps_none_of_its_files_open() {
+    let files = tempfile::tempdir().unwrap();
+    fs::write(files.path().join("a"), "text").unwrap();
+    let store = BlobStore::temporary(Options::default()).unwrap();
+    let _added = store.add_path(files.path(), &mut |_| {}).unwrap();
+    let id = BlobId::of(b"text");
+    assert_eq!(store.read_at(&id, 0, &mut [0; 4]).unwrap(), 4);
+    let in_use = BlobGuard::existing(&store.inner, &id).unwrap();
+    assert!(in_use.blob.lock().files.is_none());
+}
