@@ -99,8 +99,8 @@ pub(crate) struct Disk {
     rows: Keyspace,
     /// Picks the rows to evict, in the same way as the memory tier.
     queue: Cache<Arc<str>, RowMeta, SizeWeighter, RandomState, EvictionListener>,
-    /// The KiB of bodies that may wait to be written. Further bodies stay in memory only, so that an
-    /// origin that is faster than the disk can't fill the memory.
+    /// The KiB of bodies that may wait to be written. Further bodies stay in memory only, so that
+    /// an origin that is faster than the disk can't fill the memory.
     backlog: Semaphore,
 }
 

@@ -160,7 +160,7 @@ impl ResponseStore {
         in_memory().or_else(|| {
             let loaded = loaded.filter(|loaded| disk.stamp(key) == Some(loaded.stamp))?;
             let row = Row::Stored(loaded.responses.into());
-            self.tiers(&mut locked).put_in_memory(key, row.clone());
+            self.tiers(&mut locked).put_indexed(Arc::clone(key), row.clone());
             Some(row)
         })
     }

@@ -104,15 +104,18 @@ impl Bodies {
     pub(super) async fn read(&self, id: BlobId, part: Range<u64>) -> Result<Vec<Bytes>, Failure> {
         let store = self.store_of(&id).ok_or("the cached body was evicted")?.clone();
         let _thread = self.reads.acquire().await?;
+        // Allocated here, since memory that a thread of the pool has had is slow to come back.
+        let buffer = |at: u64| (at, vec![0; CHUNK.min(part.end - at) as usize]);
+        let empty: Vec<_> = part.clone().step_by(CHUNK as usize).map(buffer).collect();
         let buffers = self.buffers.clone();
-        let read = move |at: u64| {
-            let mut buffer = vec![0; CHUNK.min(part.end - at) as usize];
-            match store.read_at(&id, at, &mut buffer)? == buffer.len() {
+        let read =
+            move |(at, mut buffer): (u64, Vec<u8>)| match store.read_at(&id, at, &mut buffer)?
+                == buffer.len()
+            {
                 true => Ok(buffers.adopt(buffer)),
                 false => Err("the cached body is too short".into()),
-            }
-        };
-        spawn_blocking(move || part.step_by(CHUNK as usize).map(read).collect()).await?
+            };
+        spawn_blocking(move || empty.into_iter().map(read).collect()).await?
     }
 
     /// Returns the means to stream a body for as long as it is on disk.

@@ -12,7 +12,7 @@ use super::{
     eviction::{Evicted, Resident},
     index::Index,
 };
-use crate::body::SharedBody;
+use crate::body::{CHUNK, SharedBody};
 
 /// The memory tier is resized in steps of this fraction of the memory.
 const STEPS: u64 = 64;
@@ -52,14 +52,38 @@ pub(super) struct Catalog {
     pub(super) index: Index,
     /// The total size of the bodies in the memory tier.
     bodies: u64,
+    /// The total size of the small rows in the memory tier, and the most that it has been.
+    small: u64,
+    most_small: u64,
     /// The present limit of the memory tier.
     capacity: u64,
 }
 
 impl Catalog {
     pub(super) fn new(memory: u64) -> Self {
-        Self { index: Index::default(), bodies: 0, capacity: memory }
+        Self { index: Index::default(), bodies: 0, small: 0, most_small: 0, capacity: memory }
     }
+
+    fn add(&mut self, resident: &Resident) {
+        self.bodies += resident.bodies;
+        self.small += small_weight(resident);
+    }
+
+    fn subtract(&mut self, resident: &Resident) {
+        self.bodies -= resident.bodies;
+        self.small -= small_weight(resident);
+    }
+
+    /// Returns the memory that small rows have left, and that large bodies can't use. An allocator
+    /// gives up a page only when all small things in it are gone.
+    fn gaps(&mut self) -> u64 {
+        self.most_small = self.most_small.max(self.small);
+        ((self.most_small - self.small) / 2).min(2 * self.small)
+    }
+}
+
+const fn small_weight(resident: &Resident) -> u64 {
+    if resident.bodies < CHUNK { resident.weight } else { 0 }
 }
 
 /// The tiers of a store, under its lock.
@@ -99,9 +123,14 @@ impl Tiers<'_> {
             Row::Stored(responses) => self.index(key, responses),
             Row::Bypass(_) | Row::Partial(_) => Arc::clone(key),
         };
+        self.put_indexed(key, row);
+    }
+
+    /// Puts a row in memory that the index has already, as it has all rows on disk.
+    pub(super) fn put_indexed(&mut self, key: Arc<str>, row: Row) {
         let bodies = row.bodies_size();
         let resident = Resident { weight: row.heads_size(&key) + bodies, bodies, row };
-        self.catalog.bodies += bodies;
+        self.catalog.add(&resident);
         let evicted = self.store.rows.insert(key, resident);
         self.on_evicted(evicted);
         self.make_room();
@@ -111,7 +140,7 @@ impl Tiers<'_> {
     pub(super) fn remove(&mut self, keys: &[Arc<str>]) {
         // The memory comes first, so that a body's readers still find it on disk.
         for key in keys {
-            self.catalog.bodies -= self.store.rows.remove(key).map_or(0, |gone| gone.bodies);
+            self.store.rows.remove(key).inspect(|gone| self.catalog.subtract(gone));
             self.catalog.index.remove(key);
         }
         if let Some(disk) = self.store.disk() {
@@ -126,7 +155,7 @@ impl Tiers<'_> {
         // An evicted body that clients still read frees nothing, so this may take several rounds.
         loop {
             let outside = self.store.buffers.bytes().saturating_sub(self.catalog.bodies);
-            let room = memory.saturating_sub(outside / step * step);
+            let room = memory.saturating_sub((outside + self.catalog.gaps()) / step * step);
             let capacity = room.max(memory / MIN_SHARE);
             let before = std::mem::replace(&mut self.catalog.capacity, capacity);
             if capacity != before {
@@ -145,7 +174,7 @@ impl Tiers<'_> {
 
     fn on_evicted(&mut self, evicted: Evicted) {
         for (key, resident) in evicted {
-            self.catalog.bodies -= resident.bodies;
+            self.catalog.subtract(&resident);
             self.forget_if_gone(&key);
         }
     }
