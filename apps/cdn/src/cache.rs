@@ -135,9 +135,9 @@ impl Stats {
 /// marked as [shareable][audience], and are collapsed only for URLs that have returned such a
 /// response. A response that sets a cookie isn't stored.
 ///
-/// **Bounds.** [`Options`] sets the capacity and [`Eviction`] the eviction policy. Slow clients don't
-/// keep evicted responses in memory if those are on disk. What they do keep counts against the
-/// memory.
+/// **Bounds.** [`Options`] sets the capacity and [`Eviction`] the eviction policy. Slow clients
+/// don't keep evicted responses in memory if those are on disk. What they do keep counts against
+/// the memory.
 ///
 /// Cloning is cheap, and clones share the same cache.
 ///

@@ -1,6 +1,7 @@
 //! A site served jointly by several edges.
 //!
 //! - `state.rs`, `settings.rs`, `purging.rs`: the replicated site settings, and changes to them.
+//! - `applied.rs`: the purges that this edge has applied.
 //! - `path_rules.rs`, `rule_changes.rs`: the site's rules.
 //! - `following.rs`, `dns_records.rs`: receiving the settings, and the DNS records among them.
 //! - `embedded.rs`: opening an edge with one call.
@@ -11,12 +12,13 @@
 //! - `introductions.rs`: recognizing a new edge before its row has arrived.
 //! - `known_edges.rs`: the other edges, as far as a restart or a ticket needs them.
 //! - `readiness.rs`, `status.rs`, `checks.rs`: whether each edge is able to serve.
-//! - `publishing.rs`, `copies.rs`: a published folder, and the edges' copies of it.
+//! - `publishing.rs`, `copies.rs`, `pins.rs`: a published folder, and the edges' copies of it.
 //! - `versions.rs`: the version before that folder.
 //! - `partners.rs`: read-only edges.
 //! - `hosts.rs`: the calls that carry certificates.
 //! - `warming.rs`: prefetching pages before clients request them.
 
+mod applied;
 mod checks;
 mod claims;
 mod clocks;
@@ -35,6 +37,7 @@ mod origin;
 mod partners;
 mod path_rules;
 mod peers;
+mod pins;
 mod publishing;
 mod purging;
 mod readiness;
@@ -57,7 +60,6 @@ use std::{
 
 use aether_crdt::{Map, Space};
 use aether_mesh::{Node, PeerId, services::CallBuilder};
-use aether_store::Keyspace;
 use aether_task::JoinSet;
 use futures::future::join_all;
 use http::HeaderValue;
@@ -72,14 +74,19 @@ pub(crate) use self::hosts::{HOST_TIMEOUT, HostCall, NoReply, Role};
 #[cfg(feature = "hosting")]
 pub(crate) use self::readiness::{NameState, NameStates};
 use self::{
+    applied::PurgeMarks,
     checks::Checks,
     following::Hearing,
+    known_edges::KnownEdges,
     origin::{OwnOrigin, SiteOrigin},
     path_rules::{Rates, RuleSet},
+    pins::Pins,
+    purging::Author,
     service::{EdgeService, Registration},
     state::{Record, State},
 };
 pub use self::{
+    applied::RecentPurge,
     dns_records::DnsRecord,
     embedded::Embed,
     error::EdgeError,
@@ -92,7 +99,6 @@ pub use self::{
     roster::{EdgeState, EdgeStatus, Location, Place},
     rule_changes::RuleChange,
     settings::{Receipt, Rule, Source},
-    state::RecentPurge,
     warming::WarmReport,
 };
 use crate::{
@@ -185,11 +191,10 @@ struct Inner {
     publishing: tokio::sync::Mutex<()>,
     applying: Mutex<()>,
     checks: Checks,
-    /// The other edges that this one knew when it last ran, by site.
-    known_edges: Keyspace,
-    /// The purges already applied on this edge, by row key, so that responses stored since aren't
-    /// purged again.
-    applied_purges: Keyspace,
+    known: KnownEdges,
+    pins: Pins,
+    author: Author,
+    marks: PurgeMarks,
 }
 
 /// What is logged only once, although each request may give cause.
@@ -234,7 +239,12 @@ impl Edge {
         };
         let site = format!("cdn.{id}");
         let (service, running) = EdgeService::of(node).await?;
+        let mut state = State::default();
         let inner = Inner {
+            known: KnownEdges::open(node, &site, &mut state.roster)?,
+            pins: Pins::new(node.blobs(), &site),
+            author: Author::new(&node.id()),
+            marks: PurgeMarks::open(node, &site)?,
             node: node.clone(),
             space: Mutex::new(space.clone()),
             loop_mark: LoopMark(claims::short_hash(site.as_bytes())),
@@ -244,7 +254,7 @@ impl Edge {
             partner,
             counters: cache.sites.add((space.name().to_owned(), id[..8].to_owned())),
             cache,
-            state: Mutex::default(),
+            state: Mutex::new(state),
             rules: RwLock::default(),
             rates: Rates::default(),
             host_names: RwLock::default(),
@@ -257,14 +267,11 @@ impl Edge {
             publishing: tokio::sync::Mutex::default(),
             applying: Mutex::default(),
             checks: Checks::default(),
-            known_edges: node.store().keyspace("cdn-edges")?,
-            applied_purges: node.store().keyspace("cdn-purges")?,
         };
         let edge = Self { inner: Arc::new(inner), own: None, tasks: None };
         let changes = edge.records().watch(None);
         edge.load_purges()?;
         edge.apply_aside(Self::apply_all).await?;
-        edge.recall_edges()?;
         if edge.is_partner() {
             edge.expect_settings();
         }

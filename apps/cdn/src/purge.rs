@@ -13,8 +13,8 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub enum Scope {
-    /// One address. An `Edge` takes a path with its query, such as `/a?b`. An `EdgeCache` takes that
-    /// for all hosts, or one with a host, as in `example.org/a?b`.
+    /// One address. An `Edge` takes a path with its query, such as `/a?b`. An `EdgeCache` takes
+    /// that for all hosts, or one with a host, as in `example.org/a?b`.
     Address(String),
     /// All addresses with this prefix.
     Prefix(String),

@@ -135,8 +135,8 @@ impl EdgeCache {
         (status, verdict): (StatusCode, &Verdict),
         now: SystemTime,
     ) {
-        // If the response is uncacheable only because of this request, other requests may still get a
-        // cacheable one.
+        // If the response is uncacheable only because of this request, other requests may still get
+        // a cacheable one.
         let is_own = req.parts.method != Method::GET
             || flight.is_solo() && req.audience > Audience::Strangers
             || status == StatusCode::RANGE_NOT_SATISFIABLE;

@@ -203,8 +203,8 @@ impl EdgeCache {
         fallback.unwrap_or((response, outcome))
     }
 
-    /// Fetches a response, or the client's part of it. `is_small` means that the whole body is known
-    /// to fit in one row.
+    /// Fetches a response, or the client's part of it. `is_small` means that the whole body is
+    /// known to fit in one row.
     async fn fetch_wanted<O: Origin>(
         &self,
         flight: &Flight,

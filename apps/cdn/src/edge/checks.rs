@@ -107,29 +107,24 @@ impl Check {
     }
 }
 
+/// Origin servers by URL. One that gets the site's requests comes with its client, which knows how
+/// those have fared.
+type Servers = BTreeMap<String, Option<Upstream>>;
+
 /// The checks of a site's origin servers, by URL.
 #[derive(Default)]
 pub(super) struct Checks(tokio::sync::Mutex<BTreeMap<String, Check>>);
 
-impl Edge {
-    /// Returns the URLs of the site's origin servers and those of its rules. A server that gets the
-    /// site's requests comes with its client, which knows how those have fared.
-    fn origin_servers(&self) -> BTreeMap<String, Option<Upstream>> {
-        let of_rules = self.path_rules().into_iter().filter_map(|rule| rule.origin);
-        let of_rules: BTreeMap<_, _> = of_rules.map(|url| (url, None)).collect();
-        let mut servers: BTreeMap<_, _> = of_rules.into_iter().take(MAX_RULE_ORIGINS).collect();
-        if let Some((Source::Servers { urls, .. }, SiteOrigin::Servers(all))) = &self.state().source
-        {
-            servers.extend(urls.iter().cloned().zip(all.servers().iter().cloned().map(Some)));
-        }
-        servers
-    }
-
-    /// Checks now which origin servers this edge can reach, and updates its
-    /// [state](Self::roster). The edge also does so by itself every few seconds.
-    pub async fn check_origins(&self) {
-        let mut checks = self.inner.checks.0.lock().await;
-        let servers = self.origin_servers();
+impl Checks {
+    /// Checks each server once, and notes whether it is reachable. Returns their URLs.
+    async fn run(
+        &self,
+        servers: impl FnOnce() -> Servers,
+        probes: &Probes,
+        note: impl Fn(&String, bool),
+    ) -> Vec<String> {
+        let mut checks = self.0.lock().await;
+        let servers = servers();
         checks.retain(|url, _| servers.contains_key(url));
         for (url, server) in servers {
             match (checks.get_mut(&url), server) {
@@ -148,11 +143,44 @@ impl Edge {
             }
         }
         let run = async |(url, check): (&String, &mut Check)| {
-            check.run(url, &self.inner.service.probes).await;
-            self.set_reachable(url, !check.has_failed());
+            check.run(url, probes).await;
+            note(url, !check.has_failed());
         };
         join_all(checks.iter_mut().map(run)).await;
-        self.state().condition.unreachable.retain(|url| checks.contains_key(url));
+        checks.keys().cloned().collect()
+    }
+
+    /// Whether the servers should be checked, this long after the last time.
+    async fn is_due(&self, servers: &Servers, is_alone: bool, elapsed: Duration) -> bool {
+        let checks = self.0.lock().await;
+        let is_new = servers.keys().any(|url| !checks.contains_key(url));
+        let is_failing = checks.values().any(|check| check.failures > 0)
+            || servers.values().flatten().any(Upstream::has_failed_last);
+        let interval = if is_alone { LONE_INTERVAL } else { INTERVAL };
+        is_failing || is_new && !is_alone || elapsed >= interval
+    }
+}
+
+impl Edge {
+    /// Returns the site's origin servers and those of its rules.
+    fn origin_servers(&self) -> Servers {
+        let of_rules = self.path_rules().into_iter().filter_map(|rule| rule.origin);
+        let of_rules: BTreeMap<_, _> = of_rules.map(|url| (url, None)).collect();
+        let mut servers: BTreeMap<_, _> = of_rules.into_iter().take(MAX_RULE_ORIGINS).collect();
+        if let Some((Source::Servers { urls, .. }, SiteOrigin::Servers(all))) = &self.state().source
+        {
+            servers.extend(urls.iter().cloned().zip(all.servers().iter().cloned().map(Some)));
+        }
+        servers
+    }
+
+    /// Checks now which origin servers this edge can reach, and updates its
+    /// [state](Self::roster). The edge also does so by itself every few seconds.
+    pub async fn check_origins(&self) {
+        let probes = &self.inner.service.probes;
+        let note = |url: &String, is_reachable| self.set_reachable(url, is_reachable);
+        let checked = self.inner.checks.run(|| self.origin_servers(), probes, note).await;
+        self.state().condition.unreachable.retain(|url| checked.contains(url));
     }
 
     fn set_reachable(&self, url: &String, is_reachable: bool) {
@@ -174,13 +202,7 @@ impl Edge {
             sleep(RECHECK_INTERVAL).await;
             let servers = self.origin_servers();
             let is_alone = self.state().roster.cooperating().next().is_none();
-            let checks = self.inner.checks.0.lock().await;
-            let is_new = servers.keys().any(|url| !checks.contains_key(url));
-            let is_failing = checks.values().any(|check| check.failures > 0)
-                || servers.values().flatten().any(Upstream::has_failed_last);
-            drop(checks);
-            let interval = if is_alone { LONE_INTERVAL } else { INTERVAL };
-            if is_failing || is_new && !is_alone || last.elapsed() >= interval {
+            if self.inner.checks.is_due(&servers, is_alone, last.elapsed()).await {
                 self.check_origins().await;
                 last = instant();
             }

@@ -16,7 +16,7 @@ use std::{
 use aether_core::BlobId;
 use aether_mesh::{
     Blobs, GetError, PeerId,
-    blobs::{BlobStatus, GROUP, PinError, PinScope},
+    blobs::{BlobStatus, GROUP},
 };
 use aether_task::JoinSet;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Edge, Source, state::State};
+use super::{Edge, Source, pins::Sweeper, state::State};
 use crate::clock::instant;
 
 /// How long an edge looks for a node that has a file, before it gives up.
@@ -127,18 +127,12 @@ impl Edge {
         copies.states.get(&root).copied().unwrap_or(CopyState::Fetching)
     }
 
-    /// Returns the name under which this site's folders are pinned.
-    fn pin_name(&self) -> String {
-        self.inner.site.replace('.', "-").to_ascii_lowercase()
-    }
-
     /// Keeps copies of the wanted folders and releases the others, for as long as this edge runs.
     pub(super) async fn keep_copies(self) {
         let mut updates = self.inner.updates.subscribe();
         let mut tasks = JoinSet::new();
         let mut running = BTreeMap::<BlobId, AbortHandle>::new();
-        let mut pinned = None;
-        let mut released = BTreeSet::new();
+        let mut sweeper = Sweeper::new(self.inner.pins.clone());
         loop {
             let (wanted, is_settled) = {
                 let mut state = self.state();
@@ -153,63 +147,23 @@ impl Edge {
                     }
                     is_current
                 });
-                wanted
-                    .iter()
-                    .for_each(|root| _ = states.entry(*root).or_insert(CopyState::Fetching));
+                for root in &wanted {
+                    states.entry(*root).or_insert(CopyState::Fetching);
+                }
                 (wanted, state.is_settled())
             };
             while tasks.try_join_next().is_some() {}
-            if pinned.as_ref() != Some(&wanted)
-                && self.unpin_except(&wanted, &mut released).await.is_ok()
-            {
-                pinned = Some(wanted.clone());
-            }
+            sweeper.unpin_except(&wanted).await;
             // Only now, so that a new folder has the room of those that were released.
             for root in &wanted {
                 running.entry(*root).or_insert_with(|| tasks.spawn(self.clone().keep_copy(*root)));
             }
-            // Until then, the files that the folders share may have no pin.
-            if is_settled && !released.is_empty() && wanted.iter().all(|root| self.is_pinned(root))
-            {
-                for root in std::mem::take(&mut released).difference(&wanted) {
-                    self.delete_folder(*root).await;
-                }
+            if is_settled {
+                sweeper.delete_except(&wanted).await;
             }
             // Can't fail: `self` owns the sender.
             let _ = updates.changed().await;
         }
-    }
-
-    async fn unpin_except(
-        &self,
-        wanted: &BTreeSet<BlobId>,
-        released: &mut BTreeSet<BlobId>,
-    ) -> Result<(), PinError> {
-        let blobs = self.inner.node.blobs();
-        let name = self.pin_name();
-        for pin in blobs.pins().iter().filter(|pin| pin.name == name && !wanted.contains(&pin.id)) {
-            blobs.unpin(pin.id, &name).await?;
-            released.insert(pin.id);
-        }
-        Ok(())
-    }
-
-    fn is_pinned(&self, root: &BlobId) -> bool {
-        let name = self.pin_name();
-        self.inner.node.blobs().pins().iter().any(|pin| pin.id == *root && pin.name == name)
-    }
-
-    /// Deletes a folder's files, except those that are pinned or being read.
-    async fn delete_folder(&self, root: BlobId) {
-        let store = self.inner.node.blobs().store().clone();
-        let delete = move || {
-            let list = store.collection(&root).unwrap_or_default();
-            for id in list.iter().map(|(_, file)| file.id).chain([root]) {
-                // What stays is evicted when its room is needed.
-                let _ = store.remove(&id);
-            }
-        };
-        let _ = aether_task::spawn_blocking(delete).await;
     }
 
     async fn keep_copy(self, root: BlobId) {
@@ -273,12 +227,12 @@ impl Edge {
         let missing: BTreeMap<_, _> = missing.map(|(_, file)| (file.id, file.size)).collect();
         if !missing.is_empty() {
             self.note_loss(root);
-            if !self.is_pinned(&root) && !fits(&blobs, missing.values().copied()) {
+            let is_pinned = self.inner.pins.folders().contains(&root);
+            if !is_pinned && !fits(&blobs, missing.values().copied()) {
                 return Err(CopyState::TooLarge);
             }
         }
-        let pinned = blobs.pin(root, &self.pin_name(), PinScope::Collection).await;
-        pinned.map_err(|_| CopyState::Unwritable)?;
+        self.inner.pins.pin(root).await.map_err(|_| CopyState::Unwritable)?;
         download().with_content().await?;
         Ok(())
     }

@@ -108,7 +108,8 @@ impl Edge {
     /// [`shutdown`](Self::shutdown).
     ///
     /// ```no_run
-    /// # async fn example(node: aether_mesh::Node, routes: axum::Router) -> Result<(), aether_cdn::EdgeError> {
+    /// # async fn example(node: aether_mesh::Node, routes: axum::Router)
+    /// # -> Result<(), aether_cdn::EdgeError> {
     /// let ticket = std::env::args().nth(1);
     /// let edge = aether_cdn::Edge::embed(&node, "shop").ticket(ticket).await?;
     /// println!("another server joins with {}", edge.ticket().await?);

@@ -1,29 +1,21 @@
 //! Receiving the site's settings, and knowing whether this edge has them all.
 
 use std::{
-    collections::BTreeMap,
     sync::{PoisonError, atomic::Ordering},
     time::{Duration, Instant},
 };
 
 use aether_crdt::{Changed, LookupError, Watch};
 use aether_mesh::PeerId;
+use futures::FutureExt as _;
 use tokio::time::sleep;
 
-use super::{
-    Edge, PEER_TIMEOUT,
-    roster::Change,
-    state::{AppliedPurge, State},
-};
+use super::{Edge, PEER_TIMEOUT, roster::Change, state::State};
 
 /// Delay before the settings are read again after an error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl State {
-    pub(super) fn lacks(&self, change: &Change) -> bool {
-        lacks(&self.purged, change)
-    }
-
     /// Compares this edge with one of the site's own that has the settings.
     pub(super) fn compare(
         &mut self,
@@ -32,14 +24,14 @@ impl State {
         digest: u64,
         latest: Option<Change>,
     ) {
-        let is_same = digest == self.digest;
-        let is_current = !latest.as_ref().is_some_and(|latest| self.lacks(latest));
+        let is_same = digest == self.digest();
+        let is_current = !latest.as_ref().is_some_and(|latest| self.purged.lacks(latest));
         if is_same || is_current && self.source.is_some() {
             self.condition.has_caught_up = true;
             self.condition.awaits_settings = false;
         }
         self.roster.note_digest(peer, digest);
-        self.roster.expect(now, peer, latest, |change| !is_same && lacks(&self.purged, change));
+        self.roster.expect(now, peer, latest, |change| !is_same && self.purged.lacks(change));
     }
 
     /// Makes do with settings that have arrived, if no edge confirms that they are complete.
@@ -49,10 +41,6 @@ impl State {
             self.condition.awaits_settings = false;
         }
     }
-}
-
-fn lacks(applied: &BTreeMap<String, AppliedPurge>, (row, at): &Change) -> bool {
-    applied.get(row).is_none_or(|purge| purge.at < *at)
 }
 
 /// Exists for as long as an edge receives the site's purges. Afterwards its cache is bypassed.
@@ -66,7 +54,8 @@ impl Drop for Hearing {
 
 impl Edge {
     /// Whether a request must not get a stored response, because that may have been purged. Servers
-    /// keep their cache while they are behind, since DNS and health checks take their visitors away.
+    /// keep their cache while they are behind, since DNS and health checks take their visitors
+    /// away.
     pub(super) fn misses_purges(&self, is_embedded: bool) -> bool {
         if self.inner.is_stopped.load(Ordering::Relaxed) {
             self.inner.warnings.stopped.call_once(|| {
@@ -124,10 +113,16 @@ impl Edge {
     }
 
     async fn apply_until_error(&self, changes: &mut Watch<String>) -> Result<(), LookupError> {
-        while let Some(change) = changes.next().await {
-            match change? {
-                Changed::Key { key, .. } => self.apply_aside(|edge| edge.apply_row(key)).await?,
-                Changed::Rebuilt => self.apply_aside(Self::apply_all).await?,
+        while let Some(first) = changes.next().await {
+            let waiting = std::iter::from_fn(|| changes.next().now_or_never()?);
+            let all = [first].into_iter().chain(waiting).take(Self::MAX_PURGES);
+            let row = |change| match change {
+                Changed::Key { key, .. } => Some(key),
+                Changed::Rebuilt => None,
+            };
+            match all.map(|change| change.map(row)).collect::<Result<Option<Vec<_>>, _>>()? {
+                Some(rows) => self.apply_aside(|edge| edge.apply_rows(rows)).await?,
+                None => self.apply_aside(Self::apply_all).await?,
             }
         }
         Ok(())

@@ -1,16 +1,18 @@
 //! What an edge keeps of the others beyond its roster: who they are over a restart, and how to
 //! reach them.
 
-use std::time::Duration;
+use std::{sync::Mutex, time::Duration};
 
 use aether_mesh::{Multiaddr, Node, PeerId};
-use aether_store::{Batch, Durability};
+use aether_store::{Batch, Durability, Keyspace};
 use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::{
     Edge, EdgeError, EdgeState, Location, PEER_TIMEOUT,
-    service::{NAME, endpoints::RIVAL},
+    roster::Roster,
+    service::{NAME, endpoints::RIVAL, lock},
+    state::State,
 };
 use crate::clock::instant;
 
@@ -46,57 +48,62 @@ pub(super) async fn fixed_addresses(node: &Node) -> Vec<Multiaddr> {
     addresses.iter().filter_map(without_id).take(MAX_ADDRESSES).collect()
 }
 
-impl Edge {
+/// The site's other own edges as this one last saw them, and where it has looked for lost ones.
+pub(super) struct KnownEdges {
+    node: Node,
+    rows: Keyspace,
+    site: String,
+    /// The edges as they are on the disk.
+    edges: Mutex<Vec<(PeerId, Location)>>,
+    sought: Mutex<Vec<Multiaddr>>,
+}
+
+impl KnownEdges {
     /// Puts the edges that this one knew when it stopped into its roster. So an edge that starts
     /// while it is cut off doesn't take itself for the whole site.
-    pub(super) fn recall_edges(&self) -> Result<(), EdgeError> {
-        let row = self.inner.known_edges.get(self.inner.site.as_bytes())?;
-        let edges: Option<Vec<(PeerId, Location)>> =
-            row.and_then(|row| ciborium::from_reader(&row[..]).ok());
-        let mut state = self.state();
-        state.remembered = edges.unwrap_or_default();
-        for (peer, location) in state.remembered.clone() {
-            state.roster.recall(instant(), peer, location);
+    pub(super) fn open(node: &Node, site: &str, roster: &mut Roster) -> Result<Self, EdgeError> {
+        let rows = node.store().keyspace("cdn-edges")?;
+        let row = rows.get(site.as_bytes())?;
+        let edges: Vec<(PeerId, Location)> =
+            row.and_then(|row| ciborium::from_reader(&row[..]).ok()).unwrap_or_default();
+        for (peer, location) in edges.clone() {
+            roster.recall(instant(), peer, location);
         }
-        Ok(())
+        let (node, site) = (node.clone(), site.to_owned());
+        Ok(Self { node, rows, site, edges: Mutex::new(edges), sought: Mutex::default() })
     }
 
-    /// Writes the site's other own edges to the disk, if they have changed.
-    pub(super) fn remember_edges(&self) {
-        let mut state = self.state();
+    /// Writes the edges to the disk, if they have changed.
+    pub(super) fn remember(&self, state: &State) {
         let edges = state.roster.statuses(None).filter(|edge| state.is_trusted(&edge.peer));
         let edges = edges.filter(|edge| edge.state != EdgeState::Stopped);
         let edges: Vec<_> = edges.map(|edge| (edge.peer, edge.location)).collect();
+        let mut known = lock(&self.edges);
         let mut row = Vec::new();
-        if edges != state.remembered && ciborium::into_writer(&edges, &mut row).is_ok() {
+        if edges != *known && ciborium::into_writer(&edges, &mut row).is_ok() {
             let mut batch = Batch::new();
-            batch.put(&self.inner.known_edges, self.inner.site.clone(), &row);
-            if self.inner.node.store().try_commit(batch, Durability::Buffered).is_ok() {
-                state.remembered = edges;
+            batch.put(&self.rows, self.site.clone(), &row);
+            if self.node.store().try_commit(batch, Durability::Buffered).is_ok() {
+                *known = edges;
             }
         }
     }
 
-    /// Has the mesh dial whoever listens where a lost edge did. An edge that has lost its data
-    /// returns with another peer id, and may know of no other edge.
-    pub(super) async fn seek_lost_edges(&self) {
-        let new: Vec<Multiaddr> = {
-            let mut state = self.state();
-            let is_lost = |peer: &PeerId| state.is_trusted(peer) && !state.roster.answers(peer);
-            let lost = state.roster.presences().filter(|(peer, _)| is_lost(peer));
-            let addresses =
-                lost.flat_map(|(_, told)| told.fixed_addresses.iter().take(MAX_ADDRESSES));
-            let new = addresses.filter(|address| !state.sought.contains(address));
-            let new: Vec<_> = new.take(MAX_SOUGHT - state.sought.len()).cloned().collect();
-            state.sought.extend_from_slice(&new);
-            new
-        };
-        if !new.is_empty() {
-            // This fails only if the node has stopped.
-            let _ = self.inner.node.dial_all(new).await;
-        }
+    /// Returns the addresses of lost edges that haven't been returned before, for the mesh to dial.
+    /// An edge that has lost its data returns with another peer id, and may know of no other edge.
+    pub(super) fn newly_lost(&self, state: &State) -> Vec<Multiaddr> {
+        let mut sought = lock(&self.sought);
+        let is_lost = |peer: &PeerId| state.is_trusted(peer) && !state.roster.answers(peer);
+        let lost = state.roster.presences().filter(|(peer, _)| is_lost(peer));
+        let addresses = lost.flat_map(|(_, told)| told.fixed_addresses.iter().take(MAX_ADDRESSES));
+        let new = addresses.filter(|address| !sought.contains(address));
+        let new: Vec<_> = new.take(MAX_SOUGHT - sought.len()).cloned().collect();
+        sought.extend_from_slice(&new);
+        new
     }
+}
 
+impl Edge {
     /// Asks the edges of the mesh's other sites whether they serve one of this site's names, and
     /// returns one that does, with the name. That is so if an edge has lost its data, and has
     /// founded a second site for lack of a ticket. Any node can claim a name, so it is only a hint.

@@ -331,7 +331,7 @@ impl Edge {
         let is_due = {
             let state = self.state();
             self.is_partner()
-                && state.digest != digest
+                && state.digest() != digest
                 && state.roster.cooperating().min() == Some(peer)
         };
         if is_due && let Err(error) = self.copy_rows(peer).await {

@@ -1,8 +1,8 @@
 //! The reports between the edges of a site.
 //!
 //! Two edges exchange a [`Report`] when they meet, after a write, and whenever one of them has
-//! changed. In between, their nodes' heartbeat shows that the last report still holds. An edge of an
-//! earlier release and a partner's edge exchange one every second.
+//! changed. In between, their nodes' heartbeat shows that the last report still holds. An edge of
+//! an earlier release and a partner's edge exchange one every second.
 
 use std::time::Duration;
 
@@ -143,8 +143,8 @@ impl Edge {
         Report {
             incarnation: self.inner.incarnation,
             presence: state.next_presence(),
-            digest: state.digest,
-            latest: state.latest.clone(),
+            digest: state.digest(),
+            latest: state.purged.latest(),
             writes,
             last_write: state.writes.last_position(),
             cursor: state.roster.cursor(to),
@@ -238,8 +238,12 @@ impl Edge {
             false => self.peers(),
         };
         self.note_readiness();
-        self.remember_edges();
-        self.seek_lost_edges().await;
+        self.inner.known.remember(&self.state());
+        let lost = self.inner.known.newly_lost(&self.state());
+        if !lost.is_empty() {
+            // This fails only if the node has stopped.
+            let _ = self.inner.node.dial_all(lost).await;
+        }
         let is_earlier = |peer: &PeerId| self.inner.service.directory().is_earlier(peer, site);
         let earlier: Vec<_> = listed.iter().copied().filter(is_earlier).collect();
         let mut state = self.state();
@@ -328,7 +332,7 @@ impl Edge {
                 let listed = self.peers();
                 let is_synced = |peer| {
                     let state = self.state();
-                    state.roster.is_synced(peer, state.digest)
+                    state.roster.is_synced(peer, state.digest())
                 };
                 if !listed.is_empty() && listed.iter().all(is_synced) {
                     return;

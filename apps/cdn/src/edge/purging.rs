@@ -88,6 +88,35 @@ fn counts_for(other: &Scope, scope: &Scope) -> bool {
     }
 }
 
+/// The end of the keys of one edge's purge rows.
+pub(super) struct Author(String);
+
+impl Author {
+    pub(super) fn new(node: &PeerId) -> Self {
+        let id = node.to_string();
+        Self(format!(" @{}", &id[id.len() - 8..]))
+    }
+
+    fn row(&self, Purge { scope, is_soft }: &Purge, host: Option<&str>) -> String {
+        // Use separate rows, so that a soft purge can't overwrite a hard purge that some edge
+        // hasn't seen yet.
+        let kind = if *is_soft { "soft-purged" } else { "purged" };
+        let mut scope = format!("{scope:?}");
+        scope.extend(host.map(|host| format!(" for {host:?}")));
+        if scope.len() > MAX_SCOPE_IN_KEY {
+            let hash = short_hash(scope.as_bytes());
+            scope = format!("{}… {hash:016x}", scope.chars().take(100).collect::<String>());
+        }
+        format!("{kind} {scope}{}", self.0)
+    }
+
+    /// Whether a row is this edge's to remove. So are those of earlier releases, which have no
+    /// author. Only the clock that has dated another edge's purge can judge its age.
+    pub(super) fn owns(&self, row: &str) -> bool {
+        row.ends_with(&self.0) || row.ends_with(')') || row.ends_with(" All")
+    }
+}
+
 fn lacks_endpoint(error: &CallFailed) -> bool {
     matches!(error, CallFailed::Refused(error) if error.code == Code::NotFound)
 }
@@ -197,7 +226,7 @@ impl Edge {
     ) -> Result<ChangeReport, EdgeError> {
         let started = instant();
         let rows: Vec<String> =
-            purges.iter().map(|purge| self.purge_row(purge, host.as_deref())).collect();
+            purges.iter().map(|purge| self.inner.author.row(purge, host.as_deref())).collect();
         let distinct = rows.iter().cloned().zip(purges).collect();
         let (stamps, mut counts) = self.write(records, distinct, host).await?;
         let live = self.peers();
@@ -267,19 +296,6 @@ impl Edge {
         counts
     }
 
-    fn purge_row(&self, Purge { scope, is_soft }: &Purge, host: Option<&str>) -> String {
-        // Use separate rows, so that a soft purge can't overwrite a hard purge that some edge
-        // hasn't seen yet.
-        let kind = if *is_soft { "soft-purged" } else { "purged" };
-        let mut scope = format!("{scope:?}");
-        scope.extend(host.map(|host| format!(" for {host:?}")));
-        if scope.len() > MAX_SCOPE_IN_KEY {
-            let hash = short_hash(scope.as_bytes());
-            scope = format!("{}… {hash:016x}", scope.chars().take(100).collect::<String>());
-        }
-        format!("{kind} {scope}{}", self.author_mark())
-    }
-
     /// Writes records, and purges by their row keys, to the space, and applies them locally.
     /// Returns each purge's stamp, and how many responses it has removed.
     ///
@@ -316,27 +332,14 @@ impl Edge {
         Ok((stamps, counts.split_off(settings)))
     }
 
-    /// Returns the key suffix of this edge's purge rows.
-    fn author_mark(&self) -> String {
-        let id = self.inner.node.id().to_string();
-        format!(" @{}", &id[id.len() - 8..])
-    }
-
-    /// Removes this edge's old purge records, and those written by earlier releases, which have no
-    /// author. Other edges' records are left alone, since only the clock that timestamped a purge
-    /// can judge its age.
+    /// Removes some of this edge's old purge records: more than one call adds, but not so many that
+    /// it would wait long.
     async fn expire_purges(&self) -> Result<(), EdgeError> {
         let oldest = millis(clock() - PURGE_RETENTION);
-        let mark = self.author_mark();
-        let is_own =
-            |row: &str| row.ends_with(&mark) || row.ends_with(')') || row.ends_with(" All");
-        let old: Vec<String> = {
-            let state = self.state();
-            let old = state.purged.iter().filter(|(row, purged)| purged.at < oldest && is_own(row));
-            old.map(|(row, _)| row.clone()).collect()
-        };
-        for row in old {
-            self.records().remove(&row).await?;
+        let old = self.state().purged.own_before(oldest, 2 * Self::MAX_PURGES);
+        for rows in old.chunks(MAX_BYTES / MAX_SCOPE_IN_KEY) {
+            let batch = rows.iter().try_fold(self.records().batch(), |all, row| all.remove(row))?;
+            self.records().write(batch).await?;
         }
         Ok(())
     }

@@ -165,7 +165,7 @@ impl State {
         let Condition { has_caught_up, fails_to_follow, has_unusable_source, .. } = self.condition;
         // A change takes a moment to arrive, but an edge that has just started may lack a lot.
         let mut overdue = self.roster.awaited(has_caught_up.then_some(now));
-        fails_to_follow || has_unusable_source || overdue.any(|change| self.lacks(change))
+        fails_to_follow || has_unusable_source || overdue.any(|change| self.purged.lacks(change))
     }
 
     fn source_obstacle(&self) -> Option<Obstacle> {

@@ -321,8 +321,8 @@ impl Roster {
         holders.map(|(id, _)| *id)
     }
 
-    /// Notes that all writes of an edge up to a cursor are known, and that it has a revision of this
-    /// edge's report.
+    /// Notes that all writes of an edge up to a cursor are known, and that it has a revision of
+    /// this edge's report.
     pub(super) fn advance(&mut self, id: &PeerId, cursor: Cursor, revision: u64) {
         if let Some(peer) = self.0.get_mut(id).filter(|peer| peer.cursor.0 == cursor.0) {
             (peer.cursor, peer.is_synced) = (peer.cursor.max(cursor), true);

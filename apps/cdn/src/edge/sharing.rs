@@ -251,7 +251,7 @@ impl Edge {
         let digest = {
             let state = self.state();
             state.is_trusted(&peer).then_some(()).ok_or("the peer is not an edge of this site")?;
-            (!state.is_purging).then_some(state.digest).ok_or("a purge is under way")?
+            (!state.is_purging).then_some(state.digest()).ok_or("a purge is under way")?
         };
         let mut encoded = Vec::new();
         ciborium::into_writer(&(digest, lookup.in_flight(flight)), &mut encoded)?;
@@ -351,7 +351,7 @@ impl EdgeService {
         let (site, path) = split_site(&lookup.key);
         let edge = self.edge(site)?;
         // If the digests differ, one of the two edges has missed a purge.
-        let is_fit = super::is_path(path) && edge.state().digest == digest;
+        let is_fit = super::is_path(path) && edge.state().digest() == digest;
         (is_fit && edge.require_member(&peer).is_ok()).then_some(())?;
         let lent = edge.inner.lent_bodies.subscribe();
         let _span = spans::from_edge(&request.headers);

@@ -5,16 +5,15 @@ use std::{
     sync::{Arc, MutexGuard, PoisonError},
 };
 
-use aether_core::Domain;
 use aether_crdt::LookupError;
-use aether_mesh::{Multiaddr, PeerId};
-use aether_store::{Batch, Durability};
+use aether_mesh::PeerId;
 use bytes::Bytes;
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
     DnsRecord, Edge, EdgeError, PathRule, SiteOrigin, Source,
+    applied::{AppliedPurge, AppliedPurges, RecentPurge, digest_of},
     copies::Copies,
     dns_records::DnsRecords,
     edge_row,
@@ -22,7 +21,7 @@ use super::{
     partners::{PARTNER, Secret},
     path_rules::{CompiledRule, RuleSet, StoredRule},
     readiness::Condition,
-    roster::{Change, Location, Presence, Roster},
+    roster::{Presence, Roster},
     status::Revision,
     versions::Previous,
     writes::Writes,
@@ -34,7 +33,6 @@ use crate::{
     purge::{Purge, Scope},
 };
 
-const PURGE: Domain = Domain::new("aether 2026-12 cdn purge v1");
 /// Key of the row that holds the site's source.
 pub(super) const SOURCE: &str = "source";
 /// Key of the row that holds the source which a site has until it is given one.
@@ -84,16 +82,6 @@ pub(super) enum Record {
     },
 }
 
-/// A purge that an edge has applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RecentPurge {
-    /// What was purged, and by which edge. It is the same on all edges.
-    pub id: String,
-    /// When that edge last made this purge, by its clock, in milliseconds since the Unix epoch.
-    pub at_ms: u64,
-}
-
 /// An edge's local view of its site.
 #[derive(Default)]
 pub(super) struct State {
@@ -111,24 +99,17 @@ pub(super) struct State {
     pub(super) usual: (Option<Usual>, u16),
     /// Row keys of the trusted edges.
     pub(super) edges: BTreeSet<String>,
-    /// Applied purges, by row key.
-    pub(super) purged: BTreeMap<String, AppliedPurge>,
+    pub(super) purged: AppliedPurges,
     /// Whether a purge is under way. Other edges may still have what it has already removed here.
     pub(super) is_purging: bool,
-    /// The purge that was applied last.
-    pub(super) latest: Option<Change>,
-    /// Digest of the source, rules and purges: edges with equal digests agree on them.
-    pub(super) digest: u64,
+    /// The part of the [digest](Self::digest) that the source and the rules make.
+    settings_digest: u64,
     /// The secrets of the invited partners, by name.
     pub(super) partners: BTreeMap<String, Secret>,
     /// This edge's own status, and the status reported by the others.
     pub(super) presence: Presence,
     pub(super) roster: Roster,
     pub(super) revision: Revision,
-    /// The other edges as they were last written to the disk.
-    pub(super) remembered: Vec<(PeerId, Location)>,
-    /// The addresses at which this edge has looked for lost edges.
-    pub(super) sought: Vec<Multiaddr>,
     pub(super) condition: Condition,
     pub(super) copies: Copies,
     pub(super) dns: DnsRecords,
@@ -146,21 +127,15 @@ pub(super) struct Usual {
     pub(super) headers: HeaderMap,
 }
 
-/// A purge that this edge has applied.
-#[derive(Clone, Copy)]
-pub(super) struct AppliedPurge {
-    /// The `at` value of the purge's record.
-    pub(super) at: u64,
-    /// Number of responses purged.
-    pub(super) count: usize,
-}
-
 impl State {
-    /// XORs an item into the digest. A second call removes it again.
-    fn toggle_digest(&mut self, row: &str, at: u64) {
-        let hash = PURGE.hash(&[&at.to_be_bytes(), row.as_bytes()].concat());
-        let first = hash.as_bytes().first_chunk().expect("a hash has at least 8 bytes");
-        self.digest ^= u64::from_be_bytes(*first);
+    /// Returns a digest of the source, rules and purges: edges with equal digests agree on them.
+    pub(super) const fn digest(&self) -> u64 {
+        self.settings_digest ^ self.purged.digest()
+    }
+
+    /// Adds a setting to the digest. A second call removes it again.
+    fn toggle_digest(&mut self, setting: &impl std::fmt::Debug) {
+        self.settings_digest ^= digest_of(&format!("{setting:?}"), 0);
     }
 
     /// Counts a visitor's scheme and host in a majority vote (Boyer and Moore, 1981).
@@ -206,58 +181,16 @@ impl Edge {
     /// Returns the last `limit` purges that this edge has applied, newest first. A change of the
     /// source, a rule or the maintenance page is a purge too.
     pub fn recent_purges(&self, limit: usize) -> Vec<RecentPurge> {
-        let state = self.state();
-        let mut newest = BTreeSet::new();
-        for (row, purge) in &state.purged {
-            newest.insert((purge.at, row));
-            if newest.len() > limit {
-                newest.pop_first();
-            }
-        }
-        newest
-            .into_iter()
-            .rev()
-            .map(|(at_ms, row)| RecentPurge { id: row.clone(), at_ms })
-            .collect()
+        self.state().purged.recent(limit)
     }
 
     /// Loads the purges that were applied before a restart.
     pub(super) fn load_purges(&self) -> Result<(), EdgeError> {
-        let mut state = self.state();
-        let site = self.purge_key("");
-        for item in self.inner.applied_purges.prefix(site.as_bytes()) {
-            let (row, at) = item?;
-            let (Ok(row), Ok(at)) = (std::str::from_utf8(&row[site.len()..]), at[..].try_into())
-            else {
-                continue;
-            };
-            let row = row.to_owned();
-            let at = u64::from_be_bytes(at);
-            state.toggle_digest(&row, at);
-            if state.latest.as_ref().is_none_or(|(_, latest)| *latest < at) {
-                state.latest = Some((row.clone(), at));
-            }
-            state.purged.insert(row, AppliedPurge { at, count: 0 });
+        for (at, row) in self.inner.marks.load()? {
+            let is_own = self.inner.author.owns(&row);
+            self.state().purged.insert(&row, AppliedPurge { at, count: 0 }, is_own);
         }
         Ok(())
-    }
-
-    /// Returns the store key that marks a purge of this site as applied.
-    fn purge_key(&self, row: &str) -> String {
-        format!("{} {row}", self.inner.site)
-    }
-
-    /// Records on disk that a purge was applied, or removes that record.
-    fn persist_purge(&self, row: &str, at: Option<u64>) {
-        let mut batch = Batch::new();
-        match at {
-            Some(at) => {
-                batch.put(&self.inner.applied_purges, self.purge_key(row), &at.to_be_bytes())
-            }
-            None => batch.remove(&self.inner.applied_purges, self.purge_key(row)),
-        };
-        // If the write is lost or the disk is backlogged, the purge is repeated after a restart.
-        drop(self.inner.node.store().try_commit(batch, Durability::Buffered));
     }
 
     /// Held from reading rows until they are applied. A row that was read before this edge's own
@@ -270,9 +203,9 @@ impl Edge {
         let _applying = self.applying();
         self.apply_settings()?;
         self.apply_each(self.records().iter())?;
-        let applied: Vec<String> = self.state().purged.keys().cloned().collect();
+        let applied = self.state().purged.rows();
         for row in applied {
-            if readable(self.records().get(&row))? == Some(None) {
+            if readable(self.records().get(&row.to_string()))? == Some(None) {
                 self.forget_purge(&row);
             }
         }
@@ -298,28 +231,28 @@ impl Edge {
         Ok(())
     }
 
-    pub(super) fn apply_row(&self, row: String) -> Result<(), LookupError> {
+    /// Applies rows that have changed.
+    pub(super) fn apply_rows(&self, rows: Vec<String>) -> Result<(), LookupError> {
         let _applying = self.applying();
-        match readable(self.records().get(&row))? {
-            None => {}
-            Some(Some(record)) => {
-                if matches!(record, Record::Purged { .. }) {
-                    self.apply_settings()?;
-                }
-                self.apply(row, record);
+        let mut purges = Vec::new();
+        for row in rows {
+            match readable(self.records().get(&row))? {
+                None => {}
+                Some(Some(purge @ Record::Purged { .. })) => purges.push(Ok((row, purge))),
+                Some(Some(setting)) => _ = self.apply(row, setting),
+                Some(None) => self.forget_purge(&row),
             }
-            Some(None) => self.forget_purge(&row),
         }
-        Ok(())
+        if !purges.is_empty() {
+            self.apply_settings()?;
+        }
+        self.apply_each(purges.into_iter())
     }
 
     /// Forgets a purge whose row has been removed.
     fn forget_purge(&self, row: &str) {
-        let mut state = self.state();
-        if let Some(purged) = state.purged.remove(row) {
-            state.toggle_digest(row, purged.at);
-            state.latest.take_if(|(latest, _)| latest == row);
-            self.persist_purge(row, None);
+        if self.state().purged.remove(row) {
+            self.inner.marks.set(row, None);
         }
     }
 
@@ -385,13 +318,13 @@ impl Edge {
             return;
         }
         if let Some(known) = state.rules.remove(&key) {
-            state.toggle_digest(&format!("{:?}", known.rule), 0);
+            state.toggle_digest(&known.rule);
         }
         match (!rule.is_empty()).then(|| compile(rule)) {
             None => {}
             Some(Err(error)) => tracing::error!(%error, "ignoring invalid site rule"),
             Some(Ok(new)) => {
-                state.toggle_digest(&format!("{:?}", new.rule), 0);
+                state.toggle_digest(&new.rule);
                 state.rules.insert(key, Arc::new(new));
             }
         }
@@ -424,26 +357,21 @@ impl Edge {
             }
         };
         state.condition.has_source_since.get_or_insert_with(instant);
-        state.toggle_digest(&format!("{source:?}"), 0);
+        state.toggle_digest(&source);
         if let Some((before, _)) = state.source.replace((source, origin)) {
-            state.toggle_digest(&format!("{before:?}"), 0);
+            state.toggle_digest(&before);
         }
         self.inner.loops.forget();
     }
 
     fn apply_purge(&self, (row, at): (String, u64), host: Option<String>, purge: Purge) -> usize {
-        let known = self.state().purged.get(&row).copied();
+        let known = self.state().purged.get(&row);
         if let Some(known) = known.filter(|known| known.at == at) {
             return known.count;
         }
         self.purge_here(host, purge, |state, count| {
-            if let Some(before) = known {
-                state.toggle_digest(&row, before.at);
-            }
-            state.toggle_digest(&row, at);
-            self.persist_purge(&row, Some(at));
-            state.latest = Some((row.clone(), at));
-            state.purged.insert(row, AppliedPurge { at, count });
+            state.purged.insert(&row, AppliedPurge { at, count }, self.inner.author.owns(&row));
+            self.inner.marks.set(&row, Some(at));
         })
     }
 

@@ -45,9 +45,9 @@ impl State {
     /// Returns a number that grows whenever this edge's report says something new.
     pub(super) fn revise(&mut self) -> u64 {
         self.refresh_presence();
+        let now = (self.digest(), self.writes.last_position());
         let Revision { number, presence, facts } = &mut self.revision;
         presence.version = self.presence.version;
-        let now = (self.digest, self.writes.last_position());
         if *presence != self.presence || *facts != now {
             presence.clone_from(&self.presence);
             *facts = now;

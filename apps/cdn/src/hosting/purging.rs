@@ -54,11 +54,12 @@ impl SiteHost {
         Ok(all)
     }
 
-    /// Like [`Edge::purge_host`](crate::Edge::purge_host), at the additional site that has this host
-    /// name, or else at `site`.
+    /// Like [`Edge::purge_host`](crate::Edge::purge_host), at the additional site that has this
+    /// host name, or else at `site`.
     ///
     /// # Errors
-    /// Fails without purging anything if a purge is invalid, or this node may not write to the site.
+    /// Fails without purging anything if a purge is invalid, or this node may not write to the
+    /// site.
     pub async fn purge_host(
         &self,
         site: &HostedSite,

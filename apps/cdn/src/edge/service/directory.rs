@@ -113,7 +113,8 @@ impl Directory {
         self.earlier.get(site).is_some_and(|(peers, _)| peers.contains(peer))
     }
 
-    /// Returns the other nodes that say that they serve a site. Any node can, so they are untrusted.
+    /// Returns the other nodes that say that they serve a site. Any node can, so they are
+    /// untrusted.
     pub(in crate::edge) fn serving(&self, site: &str) -> Vec<PeerId> {
         let hash = hash(site);
         let peers = self.peers.iter();

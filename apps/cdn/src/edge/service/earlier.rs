@@ -71,7 +71,11 @@ async fn start(service: &Arc<EdgeService>, site: &str) -> SiteService {
     service.accept_links(site, &mut sharing, stopping).await;
     let handle = service.node.serve(site, endpoints.concurrency(MAX_CALLS)).await;
     let handle = handle.inspect_err(|error| {
-        tracing::warn!(site, %error, "edges of an earlier release can't reach this one: upgrade them");
+        tracing::warn!(
+            site,
+            %error,
+            "edges of an earlier release can't reach this one: upgrade them"
+        );
     });
     SiteService { last_needed: instant(), _handle: handle.ok(), _sharing: (sharing, is_stopping) }
 }

@@ -33,7 +33,11 @@ pub enum GroupsError {
     #[error(
         "{kind} {name:?} depends on this node's vote: have the validators remove it first with \
          {removal_commands}, or leave with --force{}",
-        if *has_last_copy { ", which also deletes old blocks that no linked member has" } else { "" }
+        if *has_last_copy {
+            ", which also deletes old blocks that no linked member has"
+        } else {
+            ""
+        }
     )]
     Needed {
         name: String,

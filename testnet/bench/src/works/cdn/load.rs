@@ -109,8 +109,9 @@ impl Load {
             let zipf = zipf_script(self.objects as usize, run);
             fs::write(&script, format!("wrk.headers['{}'] = '{}'\n{zipf}", SCHEME.0, SCHEME.1))?;
             for (cache, rates) in caches.iter().zip(&mut rates) {
+                let purges = Some(run * self.seconds);
                 let sample = tokio::select! {
-                    sample = self.request(cache, Some(&script), Some(run * self.seconds)) => sample?,
+                    sample = self.request(cache, Some(&script), purges) => sample?,
                     failed = self.visit_slowly(cache) => failed.context("a slow visitor failed")?,
                 };
                 let (name, url) = (cache.subject.name(), cache.entrance.url());
