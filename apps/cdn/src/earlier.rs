@@ -51,3 +51,7 @@ pub(crate) mod rules_storing {
     #[doc(hidden)]
     pub use crate::rules::storing::Uncacheable as Unfit;
 }
+
+/// The number of a response's tags that earlier releases could purge it by.
+#[cfg(feature = "mesh")]
+pub(crate) const MAX_TAGS: usize = 256;

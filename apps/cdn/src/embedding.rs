@@ -66,7 +66,8 @@ impl Arrival {
         let keyed = visitor.host.as_deref().unwrap_or_default().as_bytes();
         let named = self.seen.authority().map(|host| host.as_str().as_bytes());
         for host in named.into_iter().chain(self.host.as_ref().map(HeaderValue::as_bytes)) {
-            lines.extend((!host.eq_ignore_ascii_case(keyed)).then(|| [b"host ", host].concat()));
+            // The key is in lower case, which the application may take for another host.
+            lines.extend((host != keyed).then(|| [b"host ", host].concat()));
         }
         for (name, value) in &self.unkeyed {
             lines.push([name.as_ref(), &b": "[..], &without_address(name, value)].concat());

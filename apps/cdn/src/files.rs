@@ -91,11 +91,11 @@ impl Files {
     }
 }
 
-/// Whether a path names something that a page loads, unlike a page, a document or a hidden file.
+/// Whether a path names something that a page loads, unlike a page, data or a hidden file.
 fn is_asset(path: &str) -> bool {
     let kind = mime_guess::from_path(path).first_or_octet_stream();
     let is_media = ["audio", "font", "image", "video"].contains(&kind.type_().as_str());
-    let endings = ["css", "javascript", "json", "wasm", "font-woff", "font-sfnt"];
+    let endings = ["css", "javascript", "wasm", "font-woff", "font-sfnt"];
     let path = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     (is_media || endings.contains(&kind.subtype().as_str())) && !path.contains("/.")
 }

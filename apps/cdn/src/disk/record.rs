@@ -123,9 +123,9 @@ impl Record {
         Some((name.parse().ok()?, self.len))
     }
 
-    /// Returns the tags. Earlier releases listed only the first 256 of those in the headers.
+    /// Returns the tags. Earlier releases listed only the first of those in the headers.
     pub(super) fn into_tags(mut self) -> Vec<String> {
-        if self.tags.len() == 256
+        if self.tags.len() == earlier::MAX_TAGS
             && let Ok(fields) = decode_fields(self.fields)
         {
             self.tags.extend(purge::tags(&fields).iter().map(str::to_owned));

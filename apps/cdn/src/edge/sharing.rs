@@ -38,9 +38,11 @@ use crate::{
     body::{Body, Failure},
     cache::{Lookup, Offer},
     clock::{clock, instant},
+    earlier,
     keys::split_site,
     loops,
     origin::{Born, FileVersion, HeadOnly},
+    purge,
     rules::control::CDN_CONTROL,
     spans,
     store::NO_FLIGHT,
@@ -266,6 +268,10 @@ impl Edge {
             let mut link = timeout(PEER_TIMEOUT, self.link(peer)).await??;
             let asked = clock();
             let reply = timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??;
+            let is_earlier = self.inner.service.directory().is_earlier(&peer, &self.inner.site);
+            if is_earlier && purge::tags(reply.headers()).iter().count() > earlier::MAX_TAGS {
+                return Err("an edge of an earlier release may have missed a purge of a tag".into());
+            }
             decode(reply.map(Body::new), asked)
         };
         let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));

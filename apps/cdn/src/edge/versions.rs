@@ -54,8 +54,8 @@ impl Edge {
         Some(Previous { folder, source, files })
     }
 
-    /// Goes back to the source that the site had before its published folder. That folder becomes
-    /// the previous version in turn, so a second call undoes the first.
+    /// Goes back to the source that the site had before its published folder. If that source is a
+    /// folder too, a second call undoes the first.
     ///
     /// # Errors
     /// Fails if no previous version is kept, no edge has its files, or this node may not write to

@@ -44,7 +44,8 @@ const POLICIES: [(u16, &str, bool); 11] = [
     (503, "", false),
 ];
 const CREDENTIALS: [&str; 5] = ["cookie", "authorization", "api-key", "x-customer", "badge"];
-const HOSTS: [&str; 3] = ["north.shop.test", "south.shop.test", "north.shop.test:81"];
+const HOSTS: [&str; 4] =
+    ["north.shop.test", "south.shop.test", "north.shop.test:81", "NORTH.shop.test"];
 /// Headers that applications take for a part of the URL.
 const FORWARDED: [(&str, &str); 6] = [
     ("accept", "*/*"),

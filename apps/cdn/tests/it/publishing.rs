@@ -179,13 +179,13 @@ async fn the_previous_version_keeps_its_assets_and_can_come_back() {
     let second = first.join(node("cdn versions"), 2).await;
     assert!(matches!(first.edge().roll_back().await, Err(EdgeError::NoPrevious)));
     for version in ["1", "2", "3", "3"] {
-        let own = ["js", "woff2", "html", "pdf"].map(|kind| format!("{version}.{kind}"));
+        let own = ["js", "woff2", "html", "json"].map(|kind| format!("{version}.{kind}"));
         let paths: Vec<&str> = own.iter().map(String::as_str).chain(["index.html"]).collect();
         publish(&first, &folder(&paths, version)).await.unwrap();
     }
     let status = async |path| second.get(path).await.0;
     for (path, expected) in
-        [("/2.js", 200), ("/2.woff2", 200), ("/2.html", 404), ("/2.pdf", 404), ("/1.js", 404)]
+        [("/2.js", 200), ("/2.woff2", 200), ("/2.html", 404), ("/2.json", 404), ("/1.js", 404)]
     {
         assert_eq!(status(path).await, expected, "{path}");
     }

@@ -132,7 +132,7 @@ pub enum SiteCommand {
         #[command(flatten)]
         place: SiteArgs,
     },
-    /// Go back to what the site served before its published folder; a second call undoes that
+    /// Go back to what the site served before its published folder
     Rollback(SiteArgs),
     /// Set the site's origin server, or several servers with the same content
     Origin {

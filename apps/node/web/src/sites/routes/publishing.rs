@@ -74,8 +74,8 @@ pub(super) async fn publish(
     Ok(api.events(permit, progress_stream(work, events, name)))
 }
 
-/// Goes back to what a site served before its published folder, on all edges. That folder becomes
-/// the previous version in turn.
+/// Goes back to what a site served before its published folder, on all edges. Between two
+/// folders, a second call undoes the first.
 #[utoipa::path(post, path = "/v1/cdn/rollback", operation_id = "rollBackSite", params(SiteMeant),
     responses(
         (status = 200, body = SiteReceipt),
