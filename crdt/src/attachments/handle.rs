@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use aether_mesh::blobs::MAX_READ;
+use aether_mesh::blobs::{Circle as _, MAX_READ};
 use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio_util::bytes::Bytes;
@@ -17,6 +17,7 @@ use super::{
     disk::{Lease, Upload, lock},
     error::{AttachmentError, Result},
     files::{AttachmentStatus, Files},
+    holders::own_keepers,
     proto::{
         Holding, Request, is_media_type,
         ledger::{Full, Ledger, Verdict},
@@ -207,10 +208,25 @@ impl Attachments {
     }
 
     /// Waits until each file that this node keeps, such as its own, is kept by `nodes` other nodes.
-    /// Copies that may be evicted don't count. There is no timeout, but it fails if this node
+    /// If this node's person has keepers, one of those nodes must be one of them. Copies that may
+    /// be evicted don't count. There is no timeout, but it fails if this node
     /// may no longer read the space. Cancel safe.
     pub async fn synced(&self, nodes: usize) -> Result<()> {
-        self.files.while_open(Box::pin(self.files.synced(nodes))).await
+        self.files.while_open(Box::pin(self.files.synced(&self.space, nodes))).await
+    }
+
+    /// Whether a keeper of this node's person is connected, and [`synced`](Self::synced) still
+    /// doesn't end within `patience`. A recovery would then lack files.
+    pub async fn are_missing_at_keeper(&self, patience: Duration) -> bool {
+        let keepers = own_keepers(&self.space).await;
+        let peers = self.files.members().peers().await;
+        peers.iter().any(|peer| keepers.contains(peer))
+            && tokio::time::timeout(patience, self.synced(1)).await.is_err()
+    }
+
+    /// Counts the files that neither this node nor a connected one has.
+    pub(crate) async fn unavailable(&self) -> Result<usize> {
+        self.files.while_open(Box::pin(self.files.unavailable())).await
     }
 
     /// Deletes content that has no name and isn't in use now, instead of within a few seconds.

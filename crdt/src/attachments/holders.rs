@@ -6,7 +6,7 @@ use std::{
 };
 
 use aether_core::{BlobId, backoff::Backoff};
-use aether_mesh::{PeerId, blobs::Circle as _};
+use aether_mesh::{PeerId, blobs::Circle as _, identity::peer_id};
 use futures::{StreamExt as _, stream};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -20,7 +20,7 @@ use super::{
     record::Attachment,
     service::STREAM,
 };
-use crate::replication::{WriteFailed, proto::replica::WriteError};
+use crate::replication::{Space, WriteFailed, proto::replica::WriteError};
 
 /// Number of peers that are asked at a time.
 const MAX_ASKING: usize = 16;
@@ -33,6 +33,13 @@ pub(super) fn patience(request: &Request) -> Duration {
         Request::Verify(_, (_, size)) => PATIENCE + Duration::from_secs(size >> 20),
         _ => PATIENCE,
     }
+}
+
+/// Returns the keepers of this node's person in a space.
+pub(super) async fn own_keepers(space: &Space) -> BTreeSet<PeerId> {
+    let me = space.node().secret_key().public();
+    let keepers = space.visit(move |replica, _| replica.access().keepers_of(&me)).await;
+    keepers.iter().flatten().map(peer_id).collect()
 }
 
 impl Files {
@@ -55,8 +62,18 @@ impl Files {
         least: Holding,
         enough: usize,
     ) -> Vec<Vec<PeerId>> {
+        self.holders_among(self.members().peers().await, request, least, enough).await
+    }
+
+    async fn holders_among(
+        &self,
+        peers: Vec<PeerId>,
+        request: &Request,
+        least: Holding,
+        enough: usize,
+    ) -> Vec<Vec<PeerId>> {
         let mut holders = vec![Vec::new(); request.files().len()];
-        let peers = stream::iter(self.members().peers().await);
+        let peers = stream::iter(peers);
         let asking = peers.map(|peer| timeout(patience(request), self.ask(peer, request)));
         let mut answers = asking.buffer_unordered(MAX_ASKING);
         while holders.iter().any(|found| found.len() < enough) {
@@ -99,33 +116,58 @@ impl Files {
         timeout(limit, search).await.map_err(|_| file.unavailable())
     }
 
-    /// Returns the files that this node keeps. Blocks.
-    fn own(&self) -> Result<BTreeSet<(BlobId, u64)>> {
-        let mut own = BTreeSet::new();
-        self.visit(|file| {
-            if self.holding(&file) == Holding::Kept {
-                own.insert((file.id, file.stored_size()));
-            }
-        })?;
-        Ok(own)
+    /// Counts the files that neither this node nor a connected one has.
+    pub(super) async fn unavailable(&self) -> Result<usize> {
+        let missing = self.blocking(|files| files.held_as(Holding::Missing)).await?;
+        let mut count = 0;
+        for some in Vec::from_iter(missing).chunks(MAX_ASKED) {
+            let ask = Request::Ask(self.id(), some.to_vec());
+            count += self
+                .holders(&ask, Holding::Cached, 1)
+                .await
+                .iter()
+                .filter(|found| found.is_empty())
+                .count();
+        }
+        Ok(count)
     }
 
-    /// Waits until each of this node's files is kept by `nodes` peers, or has lost its name.
-    pub(super) async fn synced(&self, nodes: usize) -> Result<()> {
-        let own = self.blocking(Self::own).await?.into_iter();
+    /// Returns the files that this node holds in some way. Blocks.
+    fn held_as(&self, holding: Holding) -> Result<BTreeSet<(BlobId, u64)>> {
+        let mut found = BTreeSet::new();
+        self.visit(|file| {
+            if self.holding(&file) == holding {
+                found.insert((file.id, file.stored_size()));
+            }
+        })?;
+        Ok(found)
+    }
+
+    /// Waits until each of this node's files is kept by `nodes` peers, or has lost its name. As
+    /// with entries, one of them must be a keeper of this node's person, if that has any.
+    pub(super) async fn synced(&self, space: &Space, nodes: usize) -> Result<()> {
+        let own = self.blocking(|files| files.held_as(Holding::Kept)).await?.into_iter();
         let mut waiting: BTreeMap<_, _> = own.map(|file| (file, BTreeSet::new())).collect();
         let mut backoff = BACKOFF;
         let mut partners = nodes;
         loop {
             let files: Vec<(BlobId, u64)> = waiting.keys().copied().collect();
+            let keepers = if nodes > 0 { own_keepers(space).await } else { BTreeSet::new() };
+            let peers = self.members().peers().await;
             for some in files.chunks(MAX_ASKED) {
                 let offer = Request::Offer(self.id(), some.to_vec());
-                let holders = self.holders(&offer, Holding::Kept, nodes).await;
-                for (file, found) in some.iter().zip(holders) {
+                let linked = peers.iter().copied().filter(|peer| keepers.contains(peer)).collect();
+                let (of_any, of_keepers) = tokio::join!(
+                    self.holders(&offer, Holding::Kept, nodes),
+                    self.holders_among(linked, &offer, Holding::Kept, 1),
+                );
+                for (file, found) in some.iter().zip(of_any).chain(some.iter().zip(of_keepers)) {
                     waiting.entry(*file).or_default().extend(found);
                 }
             }
-            waiting.retain(|_, keepers: &mut BTreeSet<PeerId>| keepers.len() < nodes);
+            waiting.retain(|_, holders: &mut BTreeSet<PeerId>| {
+                holders.len() < nodes || !keepers.is_empty() && keepers.is_disjoint(holders)
+            });
             if waiting.is_empty() {
                 return Ok(());
             }

@@ -1,4 +1,4 @@
-//! Expelling the devices that people have lost.
+//! Expelling members of a private space, and the devices that people have lost.
 //!
 //! An expulsion voids, for good, all of the device's entries that its signer lacks. On a replica
 //! that is new or was long offline, that may be the whole space. So unless a user forces it, a node
@@ -8,15 +8,17 @@ use std::collections::BTreeSet;
 
 use aether_core::PublicKey;
 use aether_mesh::identity::peer_id;
+use tokio::time::timeout;
 
 use super::{
+    calls::PATIENCE,
     error::Result,
     proto::{Card, Planner},
 };
 use crate::{
     log::proto::{access::Access, space::Role},
     replication::{
-        Space,
+        Space, WriteFailed,
         proto::replica::{Amendment, Replica},
     },
 };
@@ -54,6 +56,24 @@ impl Space {
             }
             synced.extend(self.catch_up(&new).await);
         }
+    }
+
+    /// Expels a member with its nodes, after fetching what the running members have of them.
+    pub(super) async fn expel_member(
+        &self,
+        member: PublicKey,
+    ) -> std::result::Result<(), WriteFailed> {
+        let me = self.node().secret_key().public();
+        let leaving = self.inspect(move |replica| {
+            let rank = replica.own_role().filter(|rank| *rank >= Role::Admin)?;
+            let plan = Planner::new(replica.access(), me, rank).expel(member);
+            Some(plan.iter().map(Amendment::member).collect())
+        });
+        if let Ok(Some(leaving)) = leaving.await {
+            // Access must end even if nobody answers.
+            let _ = timeout(PATIENCE, self.sync_for_expulsion(leaving)).await;
+        }
+        self.amend(move |planner, _| planner.expel(member)).await
     }
 
     /// Expels the nodes that these cards call for, as far as this handle may. Returns `false` if

@@ -3,7 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `KEY.person` | a [`Profile`], and the ids of the spaces that were opened for it |
-//! | `invites` | for each: the hash of its secret (32), space (32), role (1), expiry (8), 0 if it is open, 1 if claimed or 2 if used, and by whom (32) |
+//! | `invites` | for each: the hash of its secret (32), space (32), role (1), expiry (8), 0 if it is open, 1 if claimed or 2 if used, and by whom (32); an open one has the hash of the space's removals there, or zeros |
 //!
 //! A file starts with its version, 1, and ends with BLAKE3, context `aether 2027-01 people file
 //! v1`, of what is in between. It is replaced atomically.
@@ -42,6 +42,9 @@ pub(super) struct StoredInvite {
     /// The node that has presented it. That is stored before the grant, and `is_used` after it.
     pub(super) claimant: Option<PublicKey>,
     pub(super) is_used: bool,
+    /// The hash of the removals that this node knew when it made the invite. Earlier releases
+    /// stored none, and a claim takes its place on the disk.
+    pub(super) removals: Option<Hash>,
 }
 
 /// The invites, by the hashes of their secrets.
@@ -98,7 +101,9 @@ impl Folder {
             writer.u8(invite.role.to_byte().expect("nobody is invited as an owner"));
             writer.u64(invite.expires.as_millis());
             writer.u8(u8::from(invite.claimant.is_some()) + u8::from(invite.is_used));
-            writer.array(&invite.claimant.map(|key| *key.as_bytes()).unwrap_or_default());
+            let claimant = invite.claimant.map(|key| *key.as_bytes());
+            let removals = invite.removals.map(|hash| *hash.as_bytes());
+            writer.array(&claimant.or(removals).unwrap_or_default());
         }
         self.write(&self.0.join(INVITES), &writer.finish())
     }
@@ -134,6 +139,8 @@ fn read_invite(reader: &mut Reader<'_>) -> Option<(Hash, StoredInvite)> {
     let role = Role::from_byte(reader.u8().ok()?)?;
     let expires = Wall::from_millis(reader.u64().ok()?);
     let state = reader.u8().ok()?;
-    let claimant = Some(PublicKey::from_bytes(reader.array().ok()?)).filter(|_| state > 0);
-    Some((hash, StoredInvite { space, role, expires, claimant, is_used: state > 1 }))
+    let last = reader.array().ok()?;
+    let claimant = (state > 0).then(|| PublicKey::from_bytes(last));
+    let removals = (state == 0 && last != [0; 32]).then(|| Hash::from_bytes(last));
+    Some((hash, StoredInvite { space, role, expires, claimant, is_used: state > 1, removals }))
 }

@@ -18,11 +18,15 @@ use super::{
     error::{PeopleError, Result},
     folder::{Folder, Invites, StoredInvite},
     handle::People,
-    proto::{Card, NodeKind, Reply, Request, Secret},
+    proto::{Card, NodeKind, Planner, Reply, Request, Secret},
 };
 use crate::{
-    log::proto::{id::SpaceId, space::Role, time::Wall},
-    replication::{OpenError, Space, Ticket, proto::replica::Amendment, wall},
+    log::proto::{access::Access, id::SpaceId, space::Role, time::Wall},
+    replication::{
+        OpenError, Space, Ticket,
+        proto::replica::{Amendment, Replica},
+        wall,
+    },
 };
 
 /// Maximum number of a node's invites that haven't expired.
@@ -57,6 +61,17 @@ impl Invite {
     }
 }
 
+impl StoredInvite {
+    /// Whether no removal has ended the invite. Asking who redeems it isn't enough, since a removed
+    /// member can make new keys. But that is all there is to go by for an earlier release's invite.
+    fn holds(&self, access: &Access, redeemers: &[PublicKey]) -> bool {
+        match self.removals {
+            Some(known) => known == access.hash_removals(),
+            None => !redeemers.iter().any(|key| access.is_expelled(*key)),
+        }
+    }
+}
+
 fn id_of(hash: &Hash) -> String {
     hash.to_string()[..12].to_owned()
 }
@@ -72,7 +87,8 @@ impl Space {
     /// Returns a link that grants a role to the first node that [joins](crate::Spaces::join) with
     /// it, and the invite's description. In a private space the role goes to that node's person,
     /// if it has one. The invite is durable, but only this node honours it, while it runs.
-    /// `lifetime` is cut to [`Invite::MAX_LIFETIME`].
+    /// It ends when this node learns of any further removal, since the removed member may have
+    /// the link. `lifetime` is cut to [`Invite::MAX_LIFETIME`].
     ///
     /// # Errors
     /// This node may not grant the role by itself, or the disk fails.
@@ -84,8 +100,15 @@ impl Space {
         let (link, hash) = Code::issue(self.node(), Purpose::Invite, None).await?;
         let millis = lifetime.min(Invite::MAX_LIFETIME).as_millis() as u64;
         let expires = Wall::from_millis(wall().as_millis() + millis);
-        let invite =
-            StoredInvite { space: self.id(), role, expires, claimant: None, is_used: false };
+        let removals = Some(self.inspect(|replica| replica.access().hash_removals()).await?);
+        let invite = StoredInvite {
+            space: self.id(),
+            role,
+            expires,
+            claimant: None,
+            is_used: false,
+            removals,
+        };
         let add = move |all: &mut Invites| {
             if all.len() >= MAX_INVITES {
                 all.retain(|_, invite| !invite.is_used);
@@ -123,6 +146,33 @@ impl Space {
         self.node_people().update_invites(revoke).await
     }
 
+    /// Forgets the open invites that a removal has ended, so that they are no longer listed.
+    pub(super) async fn drop_ended_invites(&self) {
+        let space = self.id();
+        let people = self.node_people();
+        let open = |all: &Invites| -> Vec<(Hash, Hash)> {
+            let open = all.iter().filter(|(_, one)| one.space == space && !one.is_used);
+            open.filter_map(|(hash, one)| Some((*hash, one.removals?))).collect()
+        };
+        // They are read first, since a later invite may know of more removals.
+        let mut ended = open(&people.state().invites);
+        if ended.is_empty() {
+            return;
+        }
+        let Ok(now) = self.inspect(|replica| replica.access().hash_removals()).await else {
+            return;
+        };
+        ended.retain(|(_, then)| *then != now);
+        if !ended.is_empty() {
+            let forget = move |all: &mut Invites| {
+                ended.iter().for_each(|(hash, _)| _ = all.remove(hash));
+                Ok(())
+            };
+            // If this fails, they are refused all the same.
+            let _ = people.update_invites(forget).await;
+        }
+    }
+
     /// Gives the grant of a redeemed invite some time to arrive, so that the caller can write.
     pub(crate) async fn receive_grant(&self, inviter: Option<PeerId>) {
         let inviter = inviter.as_ref().and_then(identity::public_key);
@@ -130,13 +180,14 @@ impl Space {
         let _ = timeout(PATIENCE / 2, self.catch_up(inviter.as_slice())).await;
     }
 
-    async fn admit(&self, node: PublicKey, card: Option<Card>, role: Role) -> Result<()> {
+    async fn admit(&self, node: PublicKey, card: Option<Card>, invite: StoredInvite) -> Result<()> {
+        let role = invite.role;
         let Some(mut card) = card.filter(|_| self.genesis().is_private()) else {
             let amended = self.amend(move |_, replica| {
                 let access = replica.access();
                 let lacks = access.role_of(&node) < Some(role) || access.is_keeper(&node);
                 let grant = Amendment::Grant { member: node, role: Some(role), person: None };
-                lacks.then_some(grant).into_iter().collect()
+                Vec::from_iter((lacks && invite.holds(access, &[node])).then_some(grant))
             });
             return Ok(amended.await?);
         };
@@ -145,7 +196,13 @@ impl Space {
             return Err(PeopleError::Removed);
         }
         let planned = card.clone();
-        self.amend(move |planner, _| planner.invite(&planned, role, node)).await?;
+        let plan = move |planner: Planner<'_>, replica: &Replica<_>| match invite
+            .holds(replica.access(), &[node, planned.person()])
+        {
+            true => planner.invite(&planned, role, node),
+            false => Vec::new(),
+        };
+        self.amend(plan).await?;
         self.store_card(&card).await.map(drop)
     }
 }
@@ -191,7 +248,7 @@ impl People {
         let invite = self.update_invites(claim).await?;
         let space = self.open_spaces().await?.remove(&invite.space).ok_or(PeopleError::Expired)?;
         if !invite.is_used {
-            space.admit(node, card, invite.role).await?;
+            space.admit(node, card, invite).await?;
             let mark = move |all: &mut Invites| {
                 Ok(all.insert(hash, StoredInvite { is_used: true, ..invite }))
             };

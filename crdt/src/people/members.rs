@@ -87,20 +87,22 @@ impl Space {
     /// bans a key, and its holder may rejoin with another key.
     ///
     /// Other nodes accept the member's writes until they receive the removal, and then drop those
-    /// writes. In a private space, removing a person also removes their devices and keepers.
+    /// writes. This node's open [invites](Self::invite) to the space end.
+    ///
+    /// In a private space, removing a person also removes their devices and keepers. The call first
+    /// catches up with the other running members, for up to 20 seconds.
     ///
     /// # Errors
     /// This node may not remove the member, there is no such member, or the disk fails.
     pub async fn remove(&self, member: &PeerId) -> Result<(), ChangeAccessError> {
         let member = identity::public_key(member).ok_or(ChangeAccessError::Key)?;
-        let is_private = self.genesis().is_private();
-        Ok(self
-            .amend(
-                move |planner, _| {
-                    if is_private { planner.expel(member) } else { vec![Amendment::Remove(member)] }
-                },
-            )
-            .await?)
+        if self.genesis().is_private() {
+            Box::pin(self.expel_member(member)).await?;
+        } else {
+            self.amend(move |_, _| vec![Amendment::Remove(member)]).await?;
+        }
+        self.drop_ended_invites().await;
+        Ok(())
     }
 
     /// Makes a node a keeper of a private space. It is sent all entries and files, and no keys. A

@@ -159,9 +159,14 @@ impl People {
         // A full keeper, whose copy may be incomplete, shows by refusing what that has written.
         self.deliver().await?;
         let mut reports = self.apply_card(&key).await?;
-        for (space, _) in spaces.iter().zip(synced).filter(|(_, with)| with.is_empty()) {
-            if let Some(report) = reports.iter_mut().find(|report| report.id == space.id()) {
-                report.problem.get_or_insert_with(|| NOT_SYNCED.to_owned());
+        for (space, with) in spaces.iter().zip(synced) {
+            if let Some(report) = reports.iter_mut().find(|report| report.id == space.id())
+                && report.problem.is_none()
+            {
+                report.problem = match with.is_empty() {
+                    true => Some(NOT_SYNCED.to_owned()),
+                    false => space.describe_lost_files().await,
+                };
             }
         }
         Ok(reports)
@@ -280,6 +285,17 @@ impl Space {
             self.unlocked().await;
             Ok(())
         })
+    }
+
+    async fn describe_lost_files(&self) -> Option<String> {
+        match self.attachments().unavailable().await {
+            Ok(0) => None,
+            Ok(count) => Some(format!(
+                "{count} of its files are on none of the running nodes: if a member has them, \
+                 start its node"
+            )),
+            Err(error) => Some(format!("failed to look for its files: {error}")),
+        }
     }
 
     /// Returns what is left to do, and whom removed devices have let in.

@@ -193,6 +193,7 @@ async fn tend(space: &Space, before: Option<Done>) -> Result<Option<Done>> {
     if matches!(before, Some(Done::Inputs(known)) if known == inputs) {
         return Ok(before);
     }
+    space.drop_ended_invites().await;
     let mut is_done = true;
     for card in &ours {
         is_done &= space.store_card(card).await? || present(space, card).await?;

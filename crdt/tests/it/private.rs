@@ -6,8 +6,8 @@ mod people;
 use std::time::Duration;
 
 use aether_crdt::{
-    Changed, Mode, NodeKind, OpenError, People, PeopleError, ProblemKind, Role, Space, Spaces,
-    Words,
+    AttachmentConfig, Changed, Mode, NodeKind, OpenError, People, PeopleError, ProblemKind, Role,
+    Space, Spaces, Words,
     proto::document::{content::ObjId, template::Template},
 };
 use aether_mesh::{Node, PeerId, Preset};
@@ -31,12 +31,16 @@ impl Device {
     }
 
     async fn start(data: TempDir, seed: Option<&Self>) -> Self {
+        Self::start_with(data, seed, AttachmentConfig::default()).await
+    }
+
+    async fn start_with(data: TempDir, seed: Option<&Self>, files: AttachmentConfig) -> Self {
         let mut builder = Node::builder(Preset::Local).mesh("private").data(data.path());
         if let Some(seed) = seed {
             builder = builder.seeds(seed.node.addresses().await.unwrap());
         }
         let node = builder.spawn().await.unwrap();
-        let spaces = Spaces::open(&node).await.unwrap();
+        let spaces = Spaces::open_with_attachments(&node, files).await.unwrap();
         Self { people: spaces.people(), spaces, node, data }
     }
 

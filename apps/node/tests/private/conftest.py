@@ -77,7 +77,7 @@ def history(tmp_path_factory: pytest.TempPathFactory) -> History:
 
         # One author is offline during the removal. The removed nodes stay online to the end.
         friend.stop()
-        laptop.run("space", "expel", SPACE, ben["person"]["id"])
+        laptop.run("space", "expel", SPACE, ben["person"]["name"])
         friend = mesh.start("friend")
         before[phone] = content.write(keeper, laptop, phone, friend), keeper.export()
 

@@ -24,8 +24,13 @@ async fn an_invite_admits_one_node_once_in_every_mode_with_roles() {
         assert_eq!(space.invites(), []);
         assert!(matches!(refusal(&other, &link).await, PeopleError::Refused(_)));
         assert!(matches!(joined.invite(Role::Reader, HOUR).await, Err(PeopleError::Role(_))));
+        let (spare, _) = space.invite(Role::Writer, HOUR).await.unwrap();
         space.remove(&guest.id()).await.unwrap();
-        assert!(matches!(refusal(&guest, &link).await, PeopleError::Refused(_)));
+        assert_eq!(space.invites(), []);
+        for link in [link, spare] {
+            assert!(matches!(refusal(&guest, &link).await, PeopleError::Refused(_)));
+        }
+        write(&guest.invited(&space, Role::Writer).await, "again").await;
     }
 }
 
@@ -47,4 +52,19 @@ async fn an_invite_outlives_a_restart_but_not_its_expiry_or_revocation() {
     }
     assert!(matches!(refusal(&owner, &valid).await, PeopleError::OwnCode));
     guest.spaces.join(&valid).await.unwrap();
+}
+
+#[tokio::test]
+async fn another_admins_removal_ends_an_invite_also_after_a_restart() {
+    let [owner, admin, guest] = [Device::new().await, Device::new().await, Device::new().await];
+    let space = owner.spaces.create_as("party", Mode::Granted).await.unwrap();
+    let (spare, _) = space.invite(Role::Writer, HOUR).await.unwrap();
+    let at_admin = admin.invited(&space, Role::Admin).await;
+    at_admin.grant(&guest.id(), Role::Writer).await.unwrap();
+    at_admin.remove(&guest.id()).await.unwrap();
+    deliver(&at_admin, 1).await;
+    drop(space);
+    let other_key = Device::new().await;
+    let _owner = Device::start(owner.stop().await, Some(&other_key)).await;
+    assert!(matches!(refusal(&other_key, &spare).await, PeopleError::Refused(_)));
 }

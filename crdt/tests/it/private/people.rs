@@ -200,3 +200,46 @@ async fn a_devices_writes_are_not_synced_until_its_keeper_has_them() {
     let _keeper = Device::start(keeper, Some(&laptop)).await;
     deliver(&diary, 2).await;
 }
+
+#[tokio::test]
+async fn files_that_the_keeper_lacks_fail_a_wait_and_are_named_by_a_recovery() {
+    let (laptop, words) = person("Ada").await;
+    let album = laptop.create("album").await;
+    let keeper = laptop.link(&words, NodeKind::Keeper, "server").await;
+    let phone = laptop.link(&words, NodeKind::Device, "phone").await;
+    deliver(&album, 2).await;
+    let mut full = AttachmentConfig::default();
+    full.quota = 1;
+    let keeper = Device::start_with(keeper.stop().await, Some(&laptop), full).await;
+    album.attachments().put("photo", "image/png", MARKER).await.unwrap();
+    album.synced_to(2).await.unwrap();
+    let on_phone = phone.space("album").await.attachments();
+    until("the phone has it", async || on_phone.read("photo").await.is_ok()).await;
+    assert!(album.attachments().are_missing_at_keeper(Duration::from_secs(2)).await);
+    tokio::join!(laptop.node.shutdown(), phone.node.shutdown());
+    let (_new, problems) = recover(&words, &keeper).await;
+    assert!(problems[0].as_ref().unwrap().starts_with("1 of its files"), "{problems:?}");
+}
+
+#[tokio::test]
+async fn an_expulsion_first_fetches_what_a_running_keeper_has_of_the_member() {
+    let (laptop, words) = person("Ada").await;
+    let album = laptop.create("album").await;
+    let keeper = laptop.link(&words, NodeKind::Keeper, "server").await;
+    let friend = Device::new().await;
+    let at_friend = friend.invited(&album, Role::Writer).await;
+    deliver(&album, 2).await;
+    drop(album);
+    let laptop = laptop.stop().await;
+    for note in 0..200 {
+        write(&at_friend, &note.to_string()).await;
+    }
+    deliver(&at_friend, 1).await;
+    friend.node.shutdown().await;
+
+    let laptop = Device::start(laptop, Some(&keeper)).await;
+    until("the keeper is seen", async || !laptop.node.members().await.unwrap().is_empty()).await;
+    let album = laptop.space("album").await;
+    album.remove(&friend.id()).await.unwrap();
+    read(&album, "199").await;
+}

@@ -143,9 +143,9 @@ pub enum Space {
     Expel {
         /// The space's id or name
         space: String,
-        /// The id of the node or person
-        #[arg(value_parser = terminal::peer)]
-        peer: PeerId,
+        /// The id of the node or person, or the person's name
+        #[arg(value_parser = member)]
+        peer: Member,
         #[command(flatten)]
         owner: OwnerArgs,
         #[command(flatten)]
@@ -410,4 +410,21 @@ impl FormatArgs {
         let csv = is("csv").then_some(Format::Csv);
         self.format.or(csv).or(is("jsonl").then_some(Format::Jsonl))
     }
+}
+
+/// A member of a space, as a user names it.
+#[derive(Clone, Debug)]
+pub enum Member {
+    /// The id of a node or a person.
+    Id(PeerId),
+    /// The name of a person.
+    Person(String),
+}
+
+/// Takes what isn't meant as an id for a person's name.
+fn member(text: &str) -> Result<Member, &'static str> {
+    let name = text.trim();
+    let is_name = !name.is_empty() && !name.to_lowercase().contains("12d3koo");
+    let id = terminal::peer(text).map(Member::Id);
+    id.or_else(|error| is_name.then(|| Member::Person(name.to_owned())).ok_or(error))
 }

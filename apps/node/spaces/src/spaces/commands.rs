@@ -63,7 +63,7 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
             set_member(&connect(remote)?, &space, &peer, Some(role), &owner).await
         }
         Space::Expel { space, peer, owner, remote } => {
-            set_member(&connect(remote)?, &space, &peer, None, &owner).await
+            members::expel(&connect(remote)?, &space, &peer, &owner).await
         }
         Space::Copy { space, name, access, remote } => {
             let node = connect(remote)?;

@@ -1,18 +1,23 @@
 //! What `aether doctor` says about spaces, and so about their documents and partitioned maps.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use aether_crdt::Spaces;
+use aether_crdt::{Space, Spaces};
 use aether_node_api::{diagnosis::Finding, spaces::SpaceProblem};
 use aether_node_frame::findings::{info, limited, problem};
+use futures::future::join_all;
 
 use super::standing;
+
+/// How long a keeper gets to fetch the files that it lacks.
+const KEEPER_PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
     let mut problems = Vec::new();
     let mut findings = Vec::new();
-    for space in spaces.list().await.unwrap_or_default() {
-        let Ok(standing) = standing::read(&space).await else { continue };
+    let all = spaces.list().await.unwrap_or_default();
+    for space in &all {
+        let Ok(standing) = standing::read(space).await else { continue };
         let Ok(status) = space.status().await else { continue };
         let name = space.name();
         problems.extend(standing.problems.into_iter().map(|found| (name.to_owned(), found)));
@@ -29,7 +34,18 @@ pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
         }
     }
     findings.extend(of_problems(problems));
+    findings.extend(join_all(all.iter().map(check_keeper)).await.into_iter().flatten());
     limited(findings, "aether space list")
+}
+
+async fn check_keeper(space: &Space) -> Option<Finding> {
+    space.attachments().are_missing_at_keeper(KEEPER_PATIENCE).await.then(|| {
+        let says =
+            format!("{}: your keeper lacks files, which a recovery would miss", space.name());
+        let advice =
+            "if `aether space wait` fails, see `aether doctor` on the keeper: it may be full";
+        problem("spaces", &says, Some(advice))
+    })
 }
 
 /// Returns one finding for each distinct problem, since several spaces may report the same one. A

@@ -1,14 +1,25 @@
 //! What has happened to a member's access, for explaining its role.
 
-use aether_core::PublicKey;
+use aether_core::{Domain, Hash, PublicKey};
 
 use super::Access;
 use crate::log::proto::{entry::AccessOp, id::EntryId, space::Role};
+
+const REMOVALS: Domain = Domain::new("aether 2027-01 removals v1");
 
 impl Access {
     /// Returns the last entry of each effective removal of a member, overridden or not.
     pub(crate) fn removals_of(&self, member: PublicKey) -> impl Iterator<Item = EntryId> {
         self.removals(member, Role::Reader)
+    }
+
+    /// Returns a hash of all effective removals.
+    pub(crate) fn hash_removals(&self) -> Hash {
+        let mut hasher = REMOVALS.hasher();
+        for id in self.by_member.keys().flat_map(|member| self.removals_of(*member)) {
+            hasher.update(id.hash.as_bytes());
+        }
+        hasher.finish()
     }
 
     /// Whether a key has a removal, and no role since.

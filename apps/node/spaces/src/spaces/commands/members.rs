@@ -1,10 +1,12 @@
-//! Listing and inviting the members of a space.
+//! Listing, inviting and expelling the members of a space.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use aether_mesh::PeerId;
 use aether_node_api::spaces::{SpaceParticipant, SpaceRole};
-use aether_node_frame::terminal::{Common, Connected, Output, Remote, output};
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, exit::Usage, output};
+
+use crate::spaces::{cli::Member, words::OwnerArgs};
 
 /// Returns a private space's people and nodes. Other spaces, and older nodes, have none.
 async fn people(node: &Connected, space: &str) -> Vec<SpaceParticipant> {
@@ -60,6 +62,56 @@ pub(super) async fn members(common: &Common, remote: &Remote, space: &str) -> an
             }
             output::line(&table.trim_fmt())?;
         }
+    }
+    Ok(())
+}
+
+/// Returns the id of the one person of this name among a space's members.
+fn person_named(people: &[SpaceParticipant], name: &str) -> Result<PeerId, Usage> {
+    let persons = people.iter().filter(|one| one.person == Some(one.peer) && one.role.is_some());
+    let is_named = |one: &&SpaceParticipant| {
+        one.person_name.as_ref().is_some_and(|own| own.to_lowercase() == name.to_lowercase())
+    };
+    match persons.filter(is_named).collect::<Vec<_>>()[..] {
+        [only] => Ok(only.peer),
+        [] => Err(Usage(format!(
+            "{name:?} is neither a peer id nor the name of a person in this space: see \
+             `aether space members`"
+        ))),
+        _ => Err(Usage(format!(
+            "several people are named {name:?}: give the id that `aether space members` lists"
+        ))),
+    }
+}
+
+pub(super) async fn expel(
+    node: &Connected,
+    space: &str,
+    member: &Member,
+    owner: &OwnerArgs,
+) -> anyhow::Result<()> {
+    let peer = match member {
+        Member::Id(peer) => *peer,
+        Member::Person(name) => {
+            person_named(&node.explain(node.client.space_people(space).await)?.people, name)?
+        }
+    };
+    let open_invites =
+        async || node.client.space_invites(space).await.map_or(0, |invites| invites.len());
+    let invites = open_invites().await;
+    super::set_member(node, space, &peer, None, owner).await?;
+    if open_invites().await < invites {
+        output::note("this node's open invites have ended; `aether space invite` makes a new one");
+    }
+    let people = people(node, space).await;
+    let person = people.iter().find(|one| one.peer == peer).and_then(|one| one.person);
+    if let Some(one) = people.iter().find(|one| Some(one.peer) == person && one.role.is_some()) {
+        output::note(&format!(
+            "that was only one node of {}, who stays a member and can add others; to remove the \
+             person, expel {}",
+            output::sanitize(one.person_name.as_deref().unwrap_or_default()),
+            one.peer
+        ));
     }
     Ok(())
 }

@@ -107,7 +107,9 @@ async fn obstacles(space: &Space, nodes: usize) -> Result<String, Problem> {
             all.push(format!("the keeper {name} is not connected"));
         }
     }
-    if all.is_empty() {
+    if all.is_empty() && people.iter().any(|one| one.is_keeper) {
+        all.push("wait longer, or see `aether doctor` on the keeper, which may be full".to_owned());
+    } else if all.is_empty() {
         all.push("wait longer, or see `aether space show` on the other members".to_owned());
     }
     Ok(all.join("; "))
