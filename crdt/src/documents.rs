@@ -34,6 +34,8 @@ mod receipts;
 #[cfg(feature = "net")]
 mod replace_text;
 #[cfg(feature = "net")]
+mod restoring;
+#[cfg(feature = "net")]
 mod synced;
 #[cfg(feature = "net")]
 mod task;
@@ -55,3 +57,5 @@ pub use self::{
     lanes::{Lane, LaneError, LastingLane},
     tokens::diff_tokens,
 };
+#[cfg(feature = "net")]
+pub(crate) use lanes::leases_name;

@@ -85,7 +85,7 @@
 //! | `presence` | ephemeral state of online peers, and cursors |
 //! | `partitioned` | maps that are sharded across members |
 //! | `people` | people, their devices and keepers, invites, and changes of members |
-//! | `spaces` | creating, joining, closing, exporting and compacting spaces |
+//! | `spaces` | creating, joining, closing, exporting and compacting spaces, and their trash |
 //! | `document` | re-exports of the types that read and edit a document |
 //! | `proto` | re-exports of the pure protocols |
 
@@ -139,6 +139,7 @@ pub use self::{
     },
     spaces::{
         ClosedSpace, CompactError, CompactProgress, Compacted, CopySpaceError, ExportError,
-        ExportProgress, ImportError, Imported, Spaces,
+        ExportProgress, ImportError, Imported, Restored, Spaces, Trash, TrashError, TrashItem,
+        TrashKind,
     },
 };

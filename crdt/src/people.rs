@@ -17,6 +17,8 @@ pub mod proto;
 #[cfg(feature = "net")]
 mod calls;
 #[cfg(feature = "net")]
+mod cards;
+#[cfg(feature = "net")]
 mod catching_up;
 #[cfg(feature = "net")]
 mod code;

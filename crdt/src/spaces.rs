@@ -4,6 +4,7 @@ mod archives;
 mod compaction;
 mod copy;
 mod partitioned;
+mod trash;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ pub use self::{
     archives::{ExportError, ExportProgress, ImportError, Imported},
     compaction::{CompactError, CompactProgress, Compacted},
     copy::CopySpaceError,
+    trash::{Restored, Trash, TrashError, TrashItem, TrashKind},
 };
 use crate::{
     attachments::{AttachmentConfig, Service},

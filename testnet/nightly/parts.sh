@@ -85,6 +85,8 @@ part_spaces() {
         no_remaining_members_edit_is_lost
     check private AETHER_SEEDS="$(setting AETHER_SEEDS 10000 50)" "${crdt[@]}" --test sim -- \
         the_expelled_read_nothing_new
+    check keeps AETHER_SEEDS="$(setting AETHER_SEEDS 10000 50)" "${crdt[@]}" --test sim -- \
+        stays_or_can_be_restored
     check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
     check rollbacks AETHER_ROLLBACKS="$(size 255 20)" "${crdt[@]}" --test sim -- rollbacks::
     check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many

@@ -111,10 +111,10 @@ pub use aether_node_api::{
     },
     spaces::{
         ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
-        SpaceCompacted, SpaceContents, SpaceEvent, SpaceGrant, SpaceImported, SpaceInvite,
-        SpaceMember, SpaceMembers, SpaceMode, SpaceParticipant, SpacePeer, SpacePeople,
-        SpaceProblem, SpaceRole, SpaceStanding, SpaceStatus, SpaceSync, SpaceTicket, SpaceTip,
-        SpaceUser, Spaces,
+        SpaceCompacted, SpaceContents, SpaceEvent, SpaceGrant, SpaceGuest, SpaceImported,
+        SpaceInvite, SpaceMember, SpaceMembers, SpaceMode, SpaceParticipant, SpacePeer,
+        SpacePeople, SpaceProblem, SpaceRestore, SpaceRestored, SpaceRole, SpaceStanding,
+        SpaceStatus, SpaceSync, SpaceTicket, SpaceTip, SpaceTrashItem, SpaceUser, Spaces,
     },
     topics::{Published, TopicArrival, TopicArrivals, TopicEvent, TopicHop, TopicStatus, Topics},
 };

@@ -1,17 +1,23 @@
 //! Which deleted files can get their names back.
 //!
-//! A removal may revoke a deletion. The name then returns, unless a compaction has discarded the
-//! entry that gave it.
+//! A user may restore a file from the trash, and a removal may revoke its deletion. The name then
+//! returns, unless a compaction has discarded the entry that gave it.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::Path,
+};
 
 use aether_core::BlobId;
+use aether_store::files::{self, Readers};
 
 use super::record::{self, List};
 use crate::log::proto::{
     id::{EntryId, Position},
     rows::Rows,
-    store::{EntryStore, opened_late},
+    store::{EntryStore, RETENTION, opened_late},
+    time::Wall,
 };
 
 /// The entries that have named each file, up to a position.
@@ -59,5 +65,76 @@ impl Namings {
             }
         }
         Ok(false)
+    }
+}
+
+/// When this node saw each deleted file of a private space lose its name.
+///
+/// They are stored in one file: the id (32) and the time in milliseconds (8) of each. Without that
+/// file, the retention begins again.
+#[derive(Debug, Default)]
+pub(super) struct Deletions(Option<BTreeMap<BlobId, Wall>>);
+
+impl Deletions {
+    const RECORD_LEN: usize = 32 + 8;
+
+    fn read(path: &Path) -> BTreeMap<BlobId, Wall> {
+        let read = |record: &[u8]| {
+            let millis = u64::from_be_bytes(*record.last_chunk()?);
+            Some((BlobId::from_bytes(*record.first_chunk()?), Wall::from_millis(millis)))
+        };
+        fs::read(path).unwrap_or_default().chunks_exact(Self::RECORD_LEN).filter_map(read).collect()
+    }
+
+    /// Notes that these files are deleted now, and no others. Returns those that have to stay.
+    /// With `empties`, none does.
+    pub(super) fn update(
+        &mut self,
+        path: &Path,
+        deleted: &BTreeSet<BlobId>,
+        now: Wall,
+        empties: bool,
+    ) -> BTreeSet<BlobId> {
+        let known = self.0.get_or_insert_with(|| Self::read(path));
+        // A clock that was ahead mustn't make a file stay for as long.
+        let since = |id| known.get(id).map_or(now, |since: &Wall| now.min(*since));
+        let since = |id| if empties { Wall::default() } else { since(id) };
+        let current: BTreeMap<_, _> = deleted.iter().map(|id| (*id, since(id))).collect();
+        if current != *known {
+            if let Err(error) = Self::write(path, &current) {
+                // A full disk must not keep the expired files from being freed.
+                tracing::warn!(file = %path.display(), %error, "failed to note deleted attachments");
+            }
+            *known = current;
+        }
+        known.iter().filter(|(_, at)| now.since(**at) < RETENTION).map(|(id, _)| *id).collect()
+    }
+
+    fn write(path: &Path, all: &BTreeMap<BlobId, Wall>) -> io::Result<()> {
+        let mut bytes = Vec::with_capacity(all.len() * Self::RECORD_LEN);
+        for (id, since) in all {
+            bytes.extend(id.as_bytes().iter().chain(&since.as_millis().to_be_bytes()));
+        }
+        // An outdated file could end a later deletion's retention early.
+        files::replace(path, &bytes, Readers::Default).inspect_err(|_| drop(fs::remove_file(path)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_stays_for_thirty_days_from_its_last_deletion_also_across_restarts() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = BTreeSet::from([BlobId::from_bytes([1; 32])]);
+        let stays = |deleted: &BTreeSet<BlobId>, day: u64| {
+            let now = Wall::from_millis((20_000 + day) * 86_400_000);
+            !Deletions::default().update(&folder.path().join("t"), deleted, now, false).is_empty()
+        };
+        assert!(stays(&file, 0) && stays(&file, 29));
+        assert!(!stays(&BTreeSet::new(), 29));
+        assert!(stays(&file, 31) && stays(&file, 60));
+        assert!(!stays(&file, 61));
     }
 }

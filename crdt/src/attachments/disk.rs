@@ -3,6 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `SPACE/` | a blob store; a kept file has the pin `since-POSITION` |
+//! | `SPACE.trash` | when the [deleted](super::deleted) files of a private space were deleted |
 //! | `SPACE.deleting` | empty; marks a folder that goes if its space is gone |
 
 mod check;
@@ -92,6 +93,10 @@ impl Disk {
         self.root.join(space.to_string())
     }
 
+    pub(super) fn deletions(&self, space: SpaceId) -> PathBuf {
+        self.root.join(format!("{space}.trash"))
+    }
+
     fn mark(&self, space: SpaceId) -> PathBuf {
         self.root.join(format!("{space}.deleting"))
     }
@@ -138,9 +143,12 @@ impl Disk {
     pub(super) fn delete(&self, space: SpaceId) {
         let mut folders = lock(&self.folders);
         folders.known.remove(&space);
+        self.ledger().charge_to(space, None);
         folders.recent.retain(|folder| folder.space != space);
         let ids: Vec<BlobId> = self.ledger().ids(space).collect();
         ids.into_iter().for_each(|id| self.ledger().set(space, id, None));
+        // There usually is none.
+        let _ = fs::remove_file(self.deletions(space));
         let remove = || match fs::remove_dir_all(self.path(space)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| files::sync_dir(&self.root)),

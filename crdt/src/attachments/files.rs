@@ -11,7 +11,7 @@ use aether_mesh::{Blobs, GetError, Node, PeerId, blobs::PrivateBlobs};
 use tokio::sync::{Notify, broadcast};
 
 use super::{
-    deleted::Namings,
+    deleted::{Deletions, Namings},
     disk::{Disk, Folder, Lease, lock},
     error::{AttachmentError, Result},
     members::Members,
@@ -25,7 +25,7 @@ use crate::{
         rows::Overlay,
         store::{self, EntryStore},
     },
-    replication::{SpaceEvent, SpaceShared, SpaceSnapshot, WriteFailed},
+    replication::{SpaceEvent, SpaceShared, SpaceSnapshot, WriteFailed, wall},
 };
 
 const WANTED: Domain = Domain::new("aether 2026-12 wanted attachments v1");
@@ -55,6 +55,7 @@ pub(super) struct Followed {
     pub(super) sweep_warning: Mutex<Option<String>>,
     pub(super) fetch_warning: Mutex<Option<String>>,
     pub(super) namings: Mutex<Namings>,
+    deletions: Mutex<Deletions>,
 }
 
 impl Followed {
@@ -66,6 +67,7 @@ impl Followed {
             sweep_warning: Mutex::default(),
             fetch_warning: Mutex::default(),
             namings: Mutex::default(),
+            deletions: Mutex::default(),
         }
     }
 }
@@ -76,6 +78,8 @@ pub(super) struct Swept {
     pub(super) wanted: Option<Hash>,
     /// Whether no file was spared because it was in use.
     pub(super) is_done: bool,
+    /// Whether any file without a name stays in the trash.
+    pub(super) has_trash: bool,
 }
 
 #[derive(Clone)]
@@ -175,8 +179,13 @@ impl Files {
         Ok(status)
     }
 
-    /// Deletes the files that have no name. Blocks.
+    /// Deletes the files that have no name, and aren't in the trash. Blocks.
     pub(super) fn sweep(&self) -> Result<Swept> {
+        self.sweep_with(false)
+    }
+
+    /// Like [`sweep`](Self::sweep). With `empties`, the retention of deleted files ends.
+    pub(super) fn sweep_with(&self, empties: bool) -> Result<Swept> {
         let disk = self.disk();
         disk.load(self.space())?;
         let read_at = disk.ledger().clock();
@@ -194,36 +203,68 @@ impl Files {
                 hasher.update(file.id.as_bytes()).update(&file.stored_size().to_be_bytes());
             }
         })?;
-        if !unnamed.is_empty() && !record::is_whole(&rows, &self.space().feeds)? {
-            unnamed.clear();
+        let wanted = wanted.map(|hasher| hasher.finish());
+        if unnamed.is_empty() {
+            self.note_deleted(&unnamed, empties);
         }
-        let is_done = unnamed.is_empty() || self.free(rows, unnamed, read_at)?;
-        Ok(Swept { wanted: wanted.map(|hasher| hasher.finish()), is_done })
-    }
-
-    /// Frees the files that have no name in these rows. Returns false if one was in use.
-    fn free(
-        &self,
-        rows: SpaceSnapshot,
-        mut unnamed: BTreeSet<BlobId>,
-        read_at: u64,
-    ) -> Result<bool> {
-        let mut store = EntryStore::open(Overlay::new(rows))?;
+        if unnamed.is_empty() || !record::is_whole(&rows, &self.space().feeds)? {
+            return Ok(Swept { wanted, is_done: true, has_trash: false });
+        }
+        let store = EntryStore::open(Overlay::new(rows))?;
         if self.space().genesis.is_private() && !store.stale().is_empty() {
             // Names whose keys came late show only after the rebuild.
-            return Ok(false);
+            return Ok(Swept { wanted, is_done: false, has_trash: false });
         }
-        for id in record::set_aside(&mut store, self.node.secret_key().public())? {
+        let has_trash = self.spare_trash(&store, &mut unnamed, empties)?;
+        Ok(Swept { wanted, is_done: self.free(&store, unnamed, read_at)?, has_trash })
+    }
+
+    /// Returns those of a private space's deleted files that have to stay.
+    fn note_deleted(&self, deleted: &BTreeSet<BlobId>, empties: bool) -> BTreeSet<BlobId> {
+        if !self.space().genesis.is_private() {
+            return BTreeSet::new();
+        }
+        let path = self.disk().deletions(self.id());
+        lock(&self.followed.deletions).update(&path, deleted, wall(), empties)
+    }
+
+    /// Takes the files that are in the trash out of `unnamed`. Returns whether there were any.
+    fn spare_trash(
+        &self,
+        store: &EntryStore<Overlay<SpaceSnapshot>>,
+        unnamed: &mut BTreeSet<BlobId>,
+        empties: bool,
+    ) -> Result<bool> {
+        let before = unnamed.len();
+        for id in record::trashed(store)? {
             unnamed.remove(&id);
         }
         let mut namings = lock(&self.followed.namings);
-        if self.service.keep_deleted {
-            namings.update(&store)?;
+        if self.service.keep_deleted || self.space().genesis.is_private() {
+            namings.update(store)?;
         }
+        let mut deleted = BTreeSet::new();
+        for id in unnamed.iter() {
+            deleted.extend(namings.may_return(store, *id)?.then_some(*id));
+        }
+        for id in self.note_deleted(&deleted, empties) {
+            unnamed.remove(&id);
+        }
+        Ok(unnamed.len() < before)
+    }
+
+    /// Frees files that have no name in this store. Returns false if one was in use.
+    fn free(
+        &self,
+        store: &EntryStore<Overlay<SpaceSnapshot>>,
+        unnamed: BTreeSet<BlobId>,
+        read_at: u64,
+    ) -> Result<bool> {
+        let namings = lock(&self.followed.namings);
         let position = store.last().as_number();
         let mut is_done = true;
         for id in unnamed {
-            let may_return = namings.may_return(&store, id)?;
+            let may_return = self.service.keep_deleted && namings.may_return(store, id)?;
             let judge = if may_return { Ledger::judge_deleted } else { Ledger::judge };
             is_done &= self.disk().remove_if(self.space(), id, |ledger| {
                 judge(ledger, self.id(), id, read_at, position)

@@ -1,6 +1,6 @@
 //! The task that makes a space's stored files follow its names.
 //!
-//! It has no timer unless a file is missing or couldn't be deleted.
+//! It has no timer unless a file is missing, is in the trash or couldn't be deleted.
 
 use std::{sync::Mutex, time::Duration};
 
@@ -25,6 +25,8 @@ const FIRST_RETRY: Duration = Duration::from_secs(1);
 const MAX_RETRY: Duration = Duration::from_secs(300);
 /// The delay from which files that no peer has are worth a warning.
 const WARN_FROM: Duration = Duration::from_secs(30);
+/// How often files in the trash are checked for expiry.
+const TRASH_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum concurrent downloads of one space.
 const MAX_DOWNLOADS: usize = 4;
 
@@ -65,12 +67,14 @@ async fn keep_sweeping(files: &Files) -> Result<()> {
         {
             files.followed.fetch.notify_one();
         }
+        let has_trash = swept.as_ref().is_ok_and(|swept| swept.has_trash);
         let is_done = swept.is_ok_and(|swept| swept.is_done);
         sleep((took * 20).clamp(MIN_PAUSE, MAX_PAUSE)).await;
         tokio::select! {
             changed = files.changed(&mut events) => changed?,
             () = files.followed.sweep.notified() => {}
             () = sleep(FIRST_RETRY), if !is_done => {}
+            () = sleep(TRASH_INTERVAL), if has_trash => {}
         }
     }
 }

@@ -19,7 +19,7 @@ use super::{
     files::{AttachmentStatus, Files},
     holders::own_keepers,
     proto::{
-        Holding, Request, is_media_type,
+        Holding, MAX_ASKED, Request, is_media_type,
         ledger::{Full, Ledger, Verdict},
     },
     record::{self, Attachment, List},
@@ -50,7 +50,7 @@ impl Space {
 /// **Guarantees.** Names replicate like the keys of a [`Map`](crate::Map). Content follows to the
 /// replicas as their [settings](crate::AttachmentConfig) allow. Neither content nor its id is sent
 /// to a node that may not read the space. Each node deletes content soon after its last name in the
-/// space is removed or overwritten, and that can't be undone.
+/// space is removed or overwritten. In a private space it stays in the [trash](crate::Trash) first.
 ///
 /// Cloning is cheap. See [`AttachmentError`] for the errors of all methods.
 #[derive(Clone)]
@@ -229,12 +229,55 @@ impl Attachments {
         self.files.while_open(Box::pin(self.files.unavailable())).await
     }
 
-    /// Deletes content that has no name and isn't in use now, instead of within a few seconds.
+    /// Deletes content that has no name, and is neither in use nor in the trash. That otherwise
+    /// takes a few seconds.
     pub async fn sweep(&self) -> Result<()> {
         if self.space.genesis().is_private() && self.files.members().may_write().await {
             self.space.edit(self.files.blocking(Files::mirror_edits).await?).await?;
         }
         self.files.blocking(Files::sweep).await.map(drop)
+    }
+
+    /// Gives files their names back, from the values that the names had. Returns the names whose
+    /// content is on no running node, which are left as they are.
+    pub(crate) async fn restore(&self, values: Vec<(Vec<u8>, Vec<u8>)>) -> Result<Vec<String>> {
+        let decode =
+            |(key, value): &(Vec<u8>, Vec<u8>)| Attachment::decode(List::Names, key, value);
+        let files: Vec<_> = values.iter().filter_map(decode).collect();
+        let mut unavailable = Vec::new();
+        for some in files.chunks(MAX_ASKED) {
+            let mut edits = Vec::new();
+            for (file, is_held) in some.iter().zip(self.files.are_held(some).await) {
+                if !is_held {
+                    unavailable.push(file.name.clone());
+                    continue;
+                }
+                if self.space.genesis().is_private() {
+                    for old in self.all(&file.name)? {
+                        edits.push(old.for_keepers().remove()?);
+                    }
+                    edits.push(file.for_keepers().put()?);
+                }
+                edits.push(file.put()?);
+            }
+            self.space.edit(edits).await?;
+        }
+        Ok(unavailable)
+    }
+
+    /// Returns the size of the file that a name's value describes.
+    pub(crate) fn size_in(key: &[u8], value: &[u8]) -> Option<u64> {
+        Attachment::decode(List::Names, key, value).map(|file| file.size)
+    }
+
+    /// Frees the deleted files now.
+    pub(crate) async fn empty_trash(&self) -> Result<()> {
+        self.files.blocking(|files| files.sweep_with(true)).await.map(drop)
+    }
+
+    /// Counts the space's files against a person's quota, or against none.
+    pub(crate) fn charge_to(&self, person: Option<aether_core::PublicKey>) {
+        self.files.disk().ledger().charge_to(self.files.id(), person);
     }
 
     /// Counts the files, and those that this node lacks. Reads all names.
@@ -248,8 +291,8 @@ impl Attachments {
         let full = self.files.disk().ledger().nearly_full(self.files.id());
         let full = full.map(|Full { setting, quota, fixed }| {
             format!(
-                "{fixed} of the {quota} bytes of attachments.{setting} are taken: raise it, or \
-                 remove or release some attachments"
+                "{fixed} of the {quota} bytes of attachments.{setting} are taken: raise it, \
+                 remove or release some attachments, or run `aether space trash --empty`"
             )
         });
         let fetching = lock(&self.files.followed.fetch_warning).clone();

@@ -37,8 +37,7 @@ pub(super) fn patience(request: &Request) -> Duration {
 
 /// Returns the keepers of this node's person in a space.
 pub(super) async fn own_keepers(space: &Space) -> BTreeSet<PeerId> {
-    let me = space.node().secret_key().public();
-    let keepers = space.visit(move |replica, _| replica.access().keepers_of(&me)).await;
+    let keepers = space.visit(|replica, _| replica.own_keepers()).await;
     keepers.iter().flatten().map(peer_id).collect()
 }
 
@@ -130,6 +129,17 @@ impl Files {
                 .count();
         }
         Ok(count)
+    }
+
+    /// Returns for each file whether this node or a connected one has it.
+    pub(super) async fn are_held(&self, files: &[Attachment]) -> Vec<bool> {
+        let is_missing = |file: &&Attachment| self.holding(file) == Holding::Missing;
+        let sought: Vec<_> = files.iter().filter(is_missing).collect();
+        let ask = sought.iter().map(|file| (file.id, file.stored_size())).collect();
+        let holders = self.holders(&Request::Ask(self.id(), ask), Holding::Cached, 1).await;
+        let lost = sought.iter().zip(holders).filter(|(_, found)| found.is_empty());
+        let lost: BTreeSet<_> = lost.map(|(file, _)| file.id).collect();
+        files.iter().map(|file| !lost.contains(&file.id)).collect()
     }
 
     /// Returns the files that this node holds in some way. Blocks.

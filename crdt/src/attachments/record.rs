@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use aether_core::{BlobId, PublicKey};
+use aether_core::BlobId;
 use aether_store::ReadError;
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +79,7 @@ struct Value {
 }
 
 impl Attachment {
-    fn decode(list: List, key: &[u8], value: &[u8]) -> Option<Self> {
+    pub(super) fn decode(list: List, key: &[u8], value: &[u8]) -> Option<Self> {
         let name = str::from_utf8(key).ok().filter(|name| is_name(name))?.to_owned();
         let Value { id, size, media_type, key } = maps::decode(value).ok()?;
         let id = id.parse().ok()?;
@@ -161,13 +161,8 @@ pub(super) fn is_whole(rows: &impl Base<Error = ReadError>, feeds: &FeedTable) -
     Ok(true)
 }
 
-/// Returns the files in this node's revoked entries. It may yet restore or reissue those, and
-/// other nodes have deleted the content.
-pub(super) fn set_aside(
-    store: &mut EntryStore<impl Rows<Error = ReadError>>,
-    me: PublicKey,
-) -> Result<Vec<BlobId>> {
-    store.own([me]);
+/// Returns the files that entries in the trash name, unless those were reissued.
+pub(super) fn trashed(store: &EntryStore<impl Rows<Error = ReadError>>) -> Result<Vec<BlobId>> {
     let has_entries =
         |feed: &FeedId| store.known(feed).is_some_and(|known| !known.feed().tips().is_empty());
     let is_reissued = |feed: &FeedId| {
@@ -175,10 +170,10 @@ pub(super) fn set_aside(
         !has_entries(feed) && has_entries(&next)
     };
     let mut ids = Vec::new();
-    for feed in store.catalog().of(&me).filter(|feed| !is_reissued(feed)) {
-        for id in store.set_aside(&feed)? {
+    for (feed, _) in store.trash().feeds().filter(|(feed, _)| !is_reissued(feed)) {
+        for id in store.trashed(feed)? {
             let Some(entry) = store.staged(&id)? else { continue };
-            ids.extend(named_in(List::Names, &entry));
+            ids.extend(named_in(List::Names, &entry).chain(named_in(List::ForKeepers, &entry)));
         }
     }
     Ok(ids)

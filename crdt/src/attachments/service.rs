@@ -34,17 +34,27 @@ pub struct AttachmentConfig {
     pub quota: u64,
     /// Maximum bytes of the files of one space. By default only `quota` limits them.
     pub space_quota: u64,
+    /// Maximum bytes of the files that a keeper holds for one person. By default only `quota`
+    /// limits them.
+    pub person_quota: u64,
     /// Whether others' files are fetched only when they are read, and evicted when room is needed.
     /// By default a node fetches and keeps all files.
     pub on_demand: bool,
     /// Whether a deleted file stays until a compaction discards its name or its room is needed, so
-    /// that it returns if a removal revokes the deletion. By default it is freed at once.
+    /// that it returns if a removal revokes the deletion. By default it is freed at once, or in a
+    /// private space after 30 days.
     pub keep_deleted: bool,
 }
 
 impl Default for AttachmentConfig {
     fn default() -> Self {
-        Self { quota: 16 << 30, space_quota: u64::MAX, on_demand: false, keep_deleted: false }
+        Self {
+            quota: 16 << 30,
+            space_quota: u64::MAX,
+            person_quota: u64::MAX,
+            on_demand: false,
+            keep_deleted: false,
+        }
     }
 }
 
@@ -87,7 +97,8 @@ impl Service {
             })?;
         // Without a data folder, the store's folder is temporary, and takes the files with it.
         let data = node.config().data.as_deref().unwrap_or_else(|| node.store().path());
-        let ledger = Ledger::new(config.quota, config.space_quota);
+        let ledger =
+            Ledger::new(config.quota, config.space_quota).with_person_quota(config.person_quota);
         let disk = Arc::new(Disk::new(data.join("attachments"), ledger));
         let service = Arc::new(Self {
             on_demand: config.on_demand,

@@ -101,10 +101,15 @@ impl From<DocumentError> for LaneError {
 /// The leases of one feed, oldest first: a slot and the hash of its holder.
 pub(super) struct Leases(Vec<(u8, u64)>);
 
+/// Returns the name of the register that has a feed's leases.
+pub(crate) fn leases_name(feed: &FeedId) -> String {
+    let author = aether_mesh::identity::peer_id(&feed.author);
+    format!("aether lanes v1 {author} {}", feed.incarnation)
+}
+
 impl Leases {
     fn register(space: &Space, feed: &FeedId) -> Register<Vec<(u8, u64)>> {
-        let author = aether_mesh::identity::peer_id(&feed.author);
-        space.register(&format!("aether lanes v1 {author} {}", feed.incarnation))
+        space.register(&leases_name(feed))
     }
 
     /// Reads the leases. Blocks on the disk.

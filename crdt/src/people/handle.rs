@@ -20,7 +20,7 @@ use crate::{
     attachments,
     log::proto::{
         id::SpaceId,
-        space::{Genesis, Mode},
+        space::{Genesis, Mode, Role},
     },
     replication::{DriverHandle, OpenError, Request, Space},
 };
@@ -114,7 +114,16 @@ impl People {
         let words = Words::generate()?;
         let card =
             self.with_this_device(Card::named(&words.key(), name), &words.key(), device_name)?;
-        self.adopt(Profile::new(card), NodeKind::Device).await?;
+        let mut profile = Profile::new(card);
+        let me = self.node_key();
+        for space in self.open_spaces().await?.values().filter(|of| of.genesis().is_private()) {
+            // An admin's node then admits the person, and so their further devices.
+            let role = space.visit(move |replica, _| replica.access().role_as_person(&me)).await;
+            if matches!(role.flatten(), Some(Role::Reader | Role::Writer)) {
+                profile.list(self.driver.node.secret_key(), space.genesis());
+            }
+        }
+        self.adopt(profile, NodeKind::Device).await?;
         Ok(words)
     }
 

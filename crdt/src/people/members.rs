@@ -81,13 +81,13 @@ impl Space {
         self.grant_as(member, Some(role)).await
     }
 
-    /// Removes a member. Those of the member's entries that this node already holds stay valid. The
-    /// member's other entries are permanently invalid, whether signed later or withheld. A removal
-    /// wins over a concurrent grant; a later grant readmits the member. In an open space this only
-    /// bans a key, and its holder may rejoin with another key.
+    /// Removes a member. Its writes stay if this node has them, or if a remaining writer had them
+    /// before it heard of the removal. All others are revoked, and nodes that have some put them in
+    /// the [trash](Self::trash). A removal wins over a concurrent grant; a later grant readmits the
+    /// member. In an open space this only bans a key, and its holder may rejoin with another key.
     ///
-    /// Other nodes accept the member's writes until they receive the removal, and then drop those
-    /// writes. This node's open [invites](Self::invite) to the space end.
+    /// Other nodes accept the member's writes until they receive the removal. This node's open
+    /// [invites](Self::invite) to the space end.
     ///
     /// In a private space, removing a person also removes their devices and keepers. The call first
     /// catches up with the other running members, for up to 20 seconds.
@@ -253,6 +253,7 @@ impl Space {
         let mut cards = Vec::new();
         for person in persons {
             let mut card = self.stored_card(person).await?;
+            card.merge(&self.held_card(person).await?);
             if let Ok(known) = self.node_people().known(&person) {
                 card.merge(&known.profile.card);
             }
@@ -273,6 +274,7 @@ impl Space {
         }
         let may_store = self.inspect(move |replica| {
             replica.role() >= Some(Role::Writer)
+                && !replica.has_lost_admin()
                 && replica.access().role_as_person(&person).is_some()
         });
         if !self.genesis().is_private() || !may_store.await? {

@@ -311,6 +311,7 @@ impl Space {
         }
         self.with_owner(key.clone()).expel_lost(vec![card.clone()]).await?;
         self.store_card(card).await?;
+        self.pass_on_card(card).await?;
         let standing = self.standing().await?;
         let others = standing.problems.into_iter().filter(|problem| problem.kind.is_warning());
         let mut problems = self.lingering(vec![card.clone()]).await?;

@@ -165,6 +165,8 @@ impl People {
                 known.profile.card != before.profile.card || !before.profile.has(space)
             };
             let spaces = known.profile.spaces().map(Genesis::space_id).filter(is_new);
+            let gone = before.profile.spaces().map(Genesis::space_id);
+            let spaces = spaces.chain(gone.filter(|space| !known.profile.has(space)));
             spaces.for_each(|space| people.driver.changed.insert(space));
             people.driver.changed.wake.notify_one();
             Ok(known)

@@ -55,13 +55,14 @@ async fn answer(people: People, sender: PublicKey, request: Request) -> Result<R
             let known = people.merge_from(sender, theirs).await?;
             Ok(Reply::Profile(people.shown_to(&known.profile, sender).into()))
         }
-        Request::Present(space, card) if card.nodes().contains_key(&sender) => {
-            if let Some(space) = people.open_spaces().await?.remove(&space) {
-                space.store_card(&card).await?;
+        Request::Present(space, card) => {
+            let space = people.open_spaces().await?.remove(&space);
+            if let Some(space) = space.filter(|space| space.genesis().is_private()) {
+                space.receive_card(sender, card).await?;
             }
             Ok(Reply::Done)
         }
-        Request::Exchange(_) | Request::Present(..) => Err(PeopleError::NoPerson),
+        Request::Exchange(_) => Err(PeopleError::NoPerson),
         Request::Redeem(secret, card) => {
             people.admit_invited(sender, &secret, card).await.map(Reply::Ticket)
         }

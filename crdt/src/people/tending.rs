@@ -18,11 +18,11 @@ use super::{
     error::{PeopleError, Result},
     folder::Known,
     handle::People,
-    proto::{Card, NodeKind, Planner, Request},
+    proto::{Card, NodeKind},
 };
 use crate::{
-    log::proto::{id::SpaceId, space::Role},
-    replication::{ChangedSpaces, DriverHandle, OpenError, Space, wall},
+    log::proto::id::SpaceId,
+    replication::{ChangedSpaces, DriverHandle, OpenError, Space, proto::replica::Replica, wall},
 };
 
 const INPUTS: Domain = Domain::new("aether 2027-01 tended space v1");
@@ -185,26 +185,47 @@ async fn tend(space: &Space, before: Option<Done>) -> Result<Option<Done>> {
     let mut listing = people.current();
     listing.retain(|known| known.profile.has(&space.id()));
     let ours: Vec<_> = listing.iter().map(|known| known.profile.card.clone()).collect();
-    let keeps = |card: &Card| card.kind_of(&people.node_key()) == Some(NodeKind::Keeper);
-    if !ours.is_empty() && ours.iter().all(keeps) {
-        space.visit(|replica, _| replica.keep_for_others()).await;
-    }
+    note_owners(space, &ours).await?;
     let inputs = hash_inputs(space, &persons, &ours, operations).await?;
     if matches!(before, Some(Done::Inputs(known)) if known == inputs) {
         return Ok(before);
     }
     space.drop_ended_invites().await;
-    let mut is_done = true;
     for card in &ours {
-        is_done &= space.store_card(card).await? || present(space, card).await?;
+        space.store_card(card).await?;
     }
     let cards = space.cards(persons).await?;
     let admitted = space.admit_nodes(cards.clone()).await;
-    is_done &= space.expel_lost(cards.clone()).await?;
+    let mut is_done = space.expel_lost(cards.clone()).await?;
     admitted?;
+    let is_listed = |card: &&Card| cards.iter().any(|other| other.person() == card.person());
+    for card in cards.iter().chain(ours.iter().filter(|card| !is_listed(card))) {
+        is_done &= space.pass_on_card(card).await?;
+    }
     let warnings = space.lingering(cards).await?;
     people.state().warnings.insert(space.id(), warnings);
     Ok(is_done.then_some(Done::Inputs(inputs)))
+}
+
+/// Tells the replica and the files whose the space is here, by the cards that list it.
+async fn note_owners(space: &Space, ours: &[Card]) -> Result<()> {
+    let people = space.node_people();
+    let keeps = |card: &Card| card.kind_of(&people.node_key()) == Some(NodeKind::Keeper);
+    let is_kept = !ours.is_empty() && ours.iter().all(keeps);
+    let is_forgotten = people.own().is_ok_and(|own| own.profile.has_forgotten(&space.id()));
+    let note = move |replica: &mut Replica<_>, _| {
+        replica.set_forgotten(is_forgotten);
+        if is_kept {
+            replica.keep_for_others();
+        }
+    };
+    space.visit(note).await;
+    let persons = ours.iter().map(Card::person).filter(|_| is_kept);
+    space.attachments().charge_to(persons.max_by_key(|person| space.genesis().is_owner(person)));
+    for card in ours.iter().filter(|card| card.lost_devices().next().is_some()) {
+        space.hold_card(card).await?;
+    }
+    Ok(())
 }
 
 /// Hashes all that decides what is to be done, which costs less than verifying the cards.
@@ -219,6 +240,15 @@ async fn hash_inputs(
     for card in ours {
         hasher.update(&card.encode());
     }
+    let listed: Vec<_> = persons.iter().copied().chain(ours.iter().map(Card::person)).collect();
+    let held = space.inspect(move |replica| {
+        let cards = listed.iter().filter_map(|person| replica.card(person).ok().flatten());
+        let cards: Vec<_> = cards.flatten().collect();
+        // Each new peer may lack a card.
+        let peers = replica.peers().filter(|_| !cards.is_empty()).flat_map(|peer| *peer.as_bytes());
+        [peers.collect(), cards].concat()
+    });
+    hasher.update(&held.await?);
     let space = space.clone();
     let persons = persons.to_vec();
     let read = move || {
@@ -228,27 +258,4 @@ async fn hash_inputs(
         Ok::<_, PeopleError>(hasher.finish())
     };
     spawn_blocking(read).await.map_err(|_| OpenError::Closed)?
-}
-
-/// Hands a card to the space's peers, for a node that can't write it. Returns whether there was no
-/// need to.
-async fn present(space: &Space, card: &Card) -> Result<bool> {
-    let people = space.node_people();
-    let me = people.node_key();
-    let cards = [card.clone()];
-    let receivers = space.inspect(move |replica| {
-        let access = replica.access();
-        let planner = Planner::new(access, me, Role::Admin);
-        let is_followed =
-            planner.admissions(&cards).is_empty() && planner.expulsions(&cards).is_empty();
-        let is_needed = access.is_empty() || (replica.role().is_some() && !is_followed);
-        let may_write =
-            |peer: &PublicKey| access.is_empty() || access.role_of(peer) >= Some(Role::Writer);
-        is_needed.then(|| replica.peers().filter(may_write).collect::<Vec<_>>())
-    });
-    let Some(receivers) = receivers.await? else { return Ok(true) };
-    let request = Request::Present(space.id(), card.clone());
-    // Whether it has helped shows in the space.
-    futures::future::join_all(receivers.iter().map(|peer| people.call(*peer, &request))).await;
-    Ok(false)
 }

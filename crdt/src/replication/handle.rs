@@ -80,6 +80,7 @@ impl DriverHandle {
                     Err(error) => return drop(started.send(Err(error))),
                 };
                 driver.interests = Some(interests);
+                driver.data.clone_from(&own.config().data);
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 match runtime {
                     Ok(runtime) => {

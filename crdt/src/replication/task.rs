@@ -12,6 +12,7 @@ mod import;
 mod interests;
 mod limits;
 mod list;
+mod marks;
 mod opening;
 mod partitions;
 mod peers;
@@ -108,6 +109,8 @@ struct OpenSpace {
     part: Option<partitions::PartitionState>,
     presence: Option<presence::Listening>,
     search: interests::Search,
+    /// Whether the data folder says that the space has keeps.
+    is_marked: bool,
 }
 
 /// The changes of one commit, in flight or still being batched.
@@ -140,6 +143,8 @@ pub(crate) struct Driver {
     congested: Congested,
     /// Without a mesh, as in some tests, there are none.
     pub(super) interests: Option<Interests>,
+    /// The node's data folder, if it has one.
+    pub(super) data: Option<std::path::PathBuf>,
     observers: Observers,
     pending: Commit,
     /// Number of edits waiting to be drafted, in all spaces.
@@ -353,9 +358,14 @@ impl Driver {
         if let Some(open) = self.spaces.get(&space) {
             // There may be no watcher.
             let _ = open.events.send(event);
-            if open.opened.genesis.is_private() {
-                self.changed.insert(space);
-            }
+        }
+        self.wake_people(space);
+    }
+
+    /// Has the people of a private space looked after.
+    fn wake_people(&self, space: SpaceId) {
+        if self.spaces.get(&space).is_some_and(|open| open.opened.genesis.is_private()) {
+            self.changed.insert(space);
         }
     }
 
@@ -366,6 +376,7 @@ impl Driver {
         changes: &crate::log::proto::rows::Changes,
         own: Vec<EntryId>,
     ) {
+        self.mark_keeps(space);
         let Some(open) = self.spaces.get(&space) else { return };
         let feeds = open.replica.book().catalog().feeds();
         let known = open.opened.feeds.len();

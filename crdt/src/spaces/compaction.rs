@@ -70,7 +70,7 @@ impl Space {
     /// takes effect on this node, and on every other node once it learns of the compaction. Nodes
     /// that join later aren't sent them. All live values stay, as do other documents and their
     /// histories. This can't be undone: removing a member later doesn't restore values that the
-    /// member had overwritten.
+    /// member had overwritten. It also empties the [trash](Self::trash).
     ///
     /// Live values that share an entry with dead ones are written again, so they then have this
     /// node as their author, and watchers are told of their keys. Writes that this node hasn't seen

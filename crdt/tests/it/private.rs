@@ -2,6 +2,7 @@
 
 mod invites;
 mod people;
+mod trash;
 
 use std::time::Duration;
 
@@ -149,6 +150,9 @@ async fn laptops_that_are_never_on_together_converge_through_a_blind_keeper() {
     assert!(first.has_marker_in_rows() && !keeper.has_marker_in_rows());
     assert_eq!(kept.status().await.unwrap().role.as_deref(), Some("keeper"));
     assert_eq!(kept.standing().await.unwrap().problems[0].kind, ProblemKind::Keeper);
+    kept.attachments().sweep().await.unwrap();
+    assert_eq!(kept.attachments().status().await.unwrap().stored, 4096, "it is in the trash");
+    first.space("diary").await.compact(|_| {}).await.unwrap();
     let is_freed = async || kept.attachments().status().await.unwrap().stored == 0;
     until("the keeper frees the file", is_freed).await;
 }
@@ -178,14 +182,17 @@ async fn a_keeper_frees_a_file_that_lost_its_name_without_notice() {
     let [device, keeper] = [Device::new().await, Device::new().await];
     let space = device.create("files").await;
     space.grant_keeper(&keeper.id()).await.unwrap();
-    let kept = keeper.join(&space).await.attachments();
+    let kept = keeper.join(&space).await;
     for name in ["goes", "stays"] {
         space.attachments().put(name, "text/plain", name).await.unwrap();
     }
     deliver(&space, 1).await;
     space.map::<String, ()>("aether attachments").remove(&"goes".to_owned()).await.unwrap();
     space.attachments().sweep().await.unwrap();
-    until("one file is left", async || kept.status().await.unwrap().stored == 4096).await;
+    deliver(&space, 1).await;
+    kept.trash().empty().await.unwrap();
+    until("one file is left", async || kept.attachments().status().await.unwrap().stored == 4096)
+        .await;
 }
 
 #[tokio::test]

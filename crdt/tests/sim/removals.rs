@@ -6,6 +6,7 @@
 mod cases;
 mod device;
 mod editor;
+mod keeps;
 mod network;
 mod private;
 mod rivals;

@@ -4,7 +4,11 @@
 //! addresses (as text, newest first) and the write time in seconds since the Unix epoch. Writes
 //! don't wait for the disk, since lost entries are rediscovered.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use aether_core::wire::{from_cbor, to_cbor};
 use aether_store::{Batch, Durability, Keyspace, Store};
@@ -17,6 +21,10 @@ const MAX_ADDRESSES: usize = 4;
 /// Entries of peers that were last seen longer ago than this are ignored: 30 days.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
+/// The number of latest peers that are remembered at any age, so that a node that was off for long
+/// still finds its mesh.
+const ALWAYS_REMEMBERED: usize = 8;
+
 pub(crate) struct AddressBook {
     store: Store,
     keyspace: Keyspace,
@@ -24,18 +32,18 @@ pub(crate) struct AddressBook {
 }
 
 impl AddressBook {
-    /// Loads the entries no older than `max_age`, skipping unreadable ones.
+    /// Loads the entries no older than `max_age` and the latest few, skipping unreadable ones. With
+    /// an age of zero, it loads none.
     pub(crate) fn open(
         store: Store,
         max_age: Duration,
     ) -> Result<Self, aether_store::KeyspaceError> {
         let keyspace = store.keyspace("book")?;
-        let oldest = now().saturating_sub(max_age.as_secs());
         let mut known = BTreeMap::new();
         for entry in keyspace.prefix(b"") {
             let entry = entry.ok().and_then(|(key, value)| decode(&key, &value));
             match entry {
-                Some((peer, addresses, at)) if at >= oldest => {
+                Some((peer, addresses, at)) if !max_age.is_zero() => {
                     known.insert(peer, (addresses, at));
                 }
                 Some(_) => {}
@@ -43,6 +51,8 @@ impl AddressBook {
             }
         }
         let mut address_book = Self { store, keyspace, known };
+        let remembered = BTreeSet::from_iter(address_book.remembered(max_age));
+        address_book.known.retain(|peer, _| remembered.contains(peer));
         // Evicted entries remain on disk if the store's queue was full.
         while address_book.known.len() > MAX_PEERS {
             address_book.evict_oldest();
@@ -73,6 +83,13 @@ impl AddressBook {
         let mut seen = Vec::from_iter(self.known.iter().filter(|(_, (_, at))| *at >= oldest));
         seen.sort_by_key(|(_, (_, at))| Reverse(*at));
         seen.into_iter().map(|(peer, _)| *peer).collect()
+    }
+
+    /// Like [`seen_within`](Self::seen_within), but never fewer than a few.
+    pub(crate) fn remembered(&self, age: Duration) -> Vec<PeerId> {
+        let mut all = self.seen_within(Duration::MAX);
+        all.truncate(self.seen_within(age).len().max(ALWAYS_REMEMBERED));
+        all
     }
 
     /// Records an address advertised by a peer that this node has connected to.
@@ -175,6 +192,20 @@ mod tests {
         let address_book = AddressBook::open(store, MAX_AGE).unwrap();
         let oldest = address_book.known.values().map(|(_, at)| now - at).max();
         assert_eq!((address_book.known.len(), oldest), (MAX_PEERS, Some(MAX_PEERS as u64 - 1)));
+    }
+
+    #[test]
+    fn after_a_long_absence_the_latest_peers_are_remembered() {
+        let store = Store::temporary(Options::default()).unwrap();
+        let keyspace = store.keyspace("book").unwrap();
+        let mut batch = Batch::new();
+        let peers = Vec::from_iter((0..20).map(|_| PeerId::random()));
+        for (days, peer) in (40..).zip(&peers) {
+            batch.put(&keyspace, peer.to_bytes(), &encode(&[address(1)], now() - days * 86_400));
+        }
+        store.commit(batch, Durability::Buffered).wait().unwrap();
+        let address_book = AddressBook::open(store, MAX_AGE).unwrap();
+        assert_eq!(address_book.remembered(MAX_AGE), peers[..ALWAYS_REMEMBERED]);
     }
 
     #[test]

@@ -46,6 +46,12 @@ pub(crate) fn real() -> Duration {
     START.elapsed()
 }
 
+/// Returns the date and time, as in RFC 3339.
+#[expect(clippy::disallowed_methods, reason = "this module owns the clock")]
+pub(crate) fn date() -> String {
+    humantime::format_rfc3339_millis(std::time::SystemTime::now()).to_string()
+}
+
 /// Prints a line of the history, with this time and that of the nodes' logs.
 pub(crate) fn note(event: &str) {
     let utc = UNIX_EPOCH.elapsed().unwrap_or_default();

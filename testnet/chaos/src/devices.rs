@@ -23,7 +23,7 @@ use crate::{
     proto::{
         devices::{
             ADMIN, FOUNDER, PHONE, Plan, Saving, Step,
-            promises::{Promises, Write},
+            promises::{Item, Promises, Write},
         },
         dice::Dice,
         laws::Rule,
@@ -116,6 +116,7 @@ impl Devices {
                 Step::Compact => self.compact()?,
                 Step::Meet => self.meet()?,
                 Step::Relay => self.relay()?,
+                Step::Wreck => self.wreck()?,
                 Step::Recover => self.recover()?,
             }
         }
@@ -175,6 +176,9 @@ impl Devices {
 
     fn sleep(&mut self, device: usize) -> Result<()> {
         self.count("sleeps");
+        if self.upholds(device) {
+            self.note_shown(device)?;
+        }
         self.awake.remove(&device);
         self.asleep.insert(device);
         self.machines[device].signal("STOP")
@@ -235,12 +239,34 @@ impl Devices {
         self.must(device, "backup restore device.backup")
     }
 
-    fn expel(&mut self, expeller: usize) -> Result<()> {
-        for item in until(|| notes::read(self.machines[expeller].api, false))?.items {
-            self.promises.on_shown(expeller, Write::Add(item));
+    /// Whether a device keeps the phone's writes when it hears of the expulsion. A restored one
+    /// doesn't at first, and none does beside the last release.
+    fn upholds(&self, device: usize) -> bool {
+        let restores =
+            |step: &Step| matches!(step, Step::Restore { device: one, .. } if *one == device);
+        device != PHONE
+            && self.promises.expelled().is_none()
+            && self.plan.released.is_empty()
+            && !self.plan.steps.iter().any(restores)
+    }
+
+    /// Notes the keys and letters that a device shows, and the files that it has.
+    fn note_shown(&mut self, device: usize) -> Result<()> {
+        let has_files = self.is_current(device);
+        let view = until(|| notes::read(self.machines[device].api, has_files))?;
+        for item in view.items {
+            if !matches!(item, Item::File(number) if view.absent.contains(&number)) {
+                self.promises.on_shown(device, Write::Add(item));
+            }
         }
+        Ok(())
+    }
+
+    fn expel(&mut self, expeller: usize) -> Result<()> {
+        self.note_shown(expeller)?;
         self.must(expeller, &format!("space expel {NAME} {}", self.machines[PHONE].peer))?;
-        self.promises.on_expulsion(PHONE, expeller);
+        let upholders = (0..self.plan.devices).filter(|one| *one == expeller || self.upholds(*one));
+        self.promises.on_expulsion(PHONE, &Vec::from_iter(upholders));
         self.count("expulsions");
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod client;
 mod sharing;
 mod standing;
+mod trash;
 mod users;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ pub use self::{
         SpacePeople, SpaceRequest,
     },
     standing::{SpaceEvent, SpaceProblem, SpaceStanding},
-    users::SpaceUser,
+    trash::{SpaceRestore, SpaceRestored, SpaceTrashItem},
+    users::{SpaceGuest, SpaceUser},
 };
 
 /// The node's spaces.

@@ -6,7 +6,7 @@ pub mod releases;
 
 use std::{fs, io, path::Path};
 
-use aether_node_chains::groups::marks::{self, NEW_RULES, NEWER_RULES, RECOVERED};
+use aether_node_chains::groups::marks::{self, KEPT_SPACES, NEW_RULES, NEWER_RULES, RECOVERED};
 use aether_node_frame::{
     settings::Sources,
     terminal::{Common, Output, output},
@@ -71,6 +71,12 @@ fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
     let mut obstacles: Vec<_> = unknown
         .map(|one| format!("that release can't run the {} {}", one.kind, one.name))
         .collect();
+    let kept = marks::list(data, KEPT_SPACES)
+        .with_context(|| format!("can't read the marks of spaces in {}", data.display()))?;
+    for one in stored.iter().filter(|one| one.id.as_ref().is_some_and(|id| kept.contains(id))) {
+        let why = "has kept writes of a removed member, and that release can't open it";
+        obstacles.push(format!("the {} {} {why}", one.kind, one.name));
+    }
     for (is_known, mark, why) in [
         (
             release.follows_recoveries,

@@ -27,6 +27,7 @@ pub mod documents;
 mod json_cases;
 pub mod people;
 pub mod pmaps;
+pub mod rosters;
 pub mod spaces;
 pub mod users;
 

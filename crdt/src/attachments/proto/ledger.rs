@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use aether_core::BlobId;
+use aether_core::{BlobId, PublicKey};
 
 use super::Holding;
 use crate::log::proto::id::SpaceId;
@@ -92,6 +92,9 @@ pub(crate) enum Verdict {
 pub(crate) struct Ledger {
     quota: u64,
     space_quota: u64,
+    person_quota: u64,
+    /// The person for whom each space is kept, on a keeper.
+    persons: BTreeMap<SpaceId, PublicKey>,
     spaces: BTreeMap<SpaceId, Account>,
     total: Usage,
     /// Counts the uses of files.
@@ -105,11 +108,25 @@ impl Ledger {
         Self {
             quota: quota.min(MAX_QUOTA),
             space_quota: space_quota.min(MAX_QUOTA),
+            person_quota: MAX_QUOTA,
+            persons: BTreeMap::new(),
             spaces: BTreeMap::new(),
             total: Usage::default(),
             clock: 0,
             freed: 0,
         }
+    }
+
+    /// Limits the kept files of all spaces that are [charged](Self::charge_to) to one person.
+    pub(crate) fn with_person_quota(self, quota: u64) -> Self {
+        Self { person_quota: quota.min(MAX_QUOTA), ..self }
+    }
+
+    pub(crate) fn charge_to(&mut self, space: SpaceId, person: Option<PublicKey>) {
+        match person {
+            Some(person) => self.persons.insert(space, person),
+            None => self.persons.remove(&space),
+        };
     }
 
     pub(crate) const fn clock(&self) -> u64 {
@@ -220,8 +237,14 @@ impl Ledger {
     fn quotas(&self, space: SpaceId) -> impl Iterator<Item = Full> {
         let fixed = self.usage(space).fixed;
         let of_space = Full { setting: "space_quota", quota: self.space_quota, fixed };
-        [Full { setting: "quota", quota: self.quota, fixed: self.total.fixed }, of_space]
-            .into_iter()
+        let person = self.persons.get(&space).filter(|_| self.person_quota < MAX_QUOTA);
+        let of_person = person.map(|person| {
+            let spaces = self.persons.iter().filter(|(_, of)| *of == person);
+            let fixed = spaces.map(|(space, _)| self.usage(*space).fixed).sum();
+            Full { setting: "person_quota", quota: self.person_quota, fixed }
+        });
+        let of_node = Full { setting: "quota", quota: self.quota, fixed: self.total.fixed };
+        [of_node, of_space].into_iter().chain(of_person)
     }
 
     /// Checks that `needed` more bytes fit, after evictions if necessary.

@@ -188,6 +188,16 @@ impl Copy {
         Ok(Self { root: Some(root), tasks })
     }
 
+    /// Starts a copy that keeps the view's own source, if it has one.
+    #[cfg(feature = "net")]
+    pub(crate) fn exact(view: &View<'_>) -> Result<Self, ViewError> {
+        let root = Subtree::of(view, Node::Object(Kind::Map, ObjId::Root))?;
+        Ok(Self {
+            root: Some(root),
+            tasks: Source::of(view)?.map(Task::Link).into_iter().collect(),
+        })
+    }
+
     /// Whether everything has been written.
     pub fn is_done(&self) -> bool {
         self.root.is_none() && self.tasks.is_empty()

@@ -44,6 +44,11 @@
 //!    continued. It takes effect once its last entry is present. That entry's header hash
 //!    identifies the removal, which has the pins of all parts. A truncated removal never takes
 //!    effect.
+//! 9. **Keeps.** A [keep](AccessOp::Keep) names tips of other feeds, each with an authority. It is
+//!    effective while its own feed has a valid authority and no removal, not even a pending one.
+//!    If a named feed was removed or has lost its grant, the chains to those tips are retained too,
+//!    and their *content* counts. A keep never revives an access operation, and never reopens a
+//!    feed. So keeps are evaluated after A1, and nothing depends on them but content.
 //!
 //! Rule 7 works per feed, not per removal. A removal may pin a chain in a feed whose grant later
 //! became invalid, and no replica has to retain that feed. If the whole removal waited for that
@@ -140,6 +145,7 @@ mod evaluate;
 mod held;
 mod history;
 mod incarnations;
+mod keeps;
 mod pinned;
 mod recipients;
 
@@ -150,7 +156,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aether_core::{Hash, PublicKey};
 
-use self::{capacity::reference_count, evaluate::Counted, held::HeldChains};
+use self::{capacity::reference_count, evaluate::Counted, held::HeldChains, keeps::Keeps};
 use super::{
     entry::{AccessOp, Authority, Checked, Header},
     feed::Tip,
@@ -173,7 +179,7 @@ pub use self::{
 ///
 /// Memory: about 300 bytes per operation and 48 per entry that a removal lists, plus the operations
 /// in the preserved part of each removed admin's feed. Bounded by [`MAX_OPERATIONS`] and
-/// [`MAX_NAMED`].
+/// [`MAX_NAMED`]. A keep begins a feed, so the limits on feeds bound the keeps.
 #[derive(Clone, Debug)]
 pub struct Access {
     genesis: Genesis,
@@ -189,6 +195,7 @@ pub struct Access {
     /// preserved chain or an owner's operation is added or dropped. An owner's operation always
     /// takes effect while it is stored.
     counted: BTreeMap<(FeedId, Authority), Counted>,
+    keeps: Keeps,
 }
 
 /// A grant, removal or discard that is stored in its author's feed.
@@ -222,7 +229,7 @@ impl Op {
             | AccessOp::Admit { member, .. }
             | AccessOp::Bar { member }
             | AccessOp::Remove { member, .. } => Some(member),
-            AccessOp::Discard { .. } => None,
+            AccessOp::Discard { .. } | AccessOp::Keep { .. } => None,
         }
     }
 }
@@ -243,6 +250,7 @@ impl Access {
             by_member: BTreeMap::new(),
             held: BTreeMap::new(),
             counted: BTreeMap::new(),
+            keeps: Keeps::default(),
         })
     }
 
@@ -291,6 +299,9 @@ impl Access {
         );
         let mut affected = BTreeSet::new();
         let (id, Some(change)) = (header.id(), header.access()) else { return Ok(affected) };
+        if let AccessOp::Keep { tips } = change {
+            return Ok(self.keeps.insert(id, authority, tips));
+        }
         if self.ops.contains_key(&id) {
             return Ok(affected);
         }
@@ -311,14 +322,14 @@ impl Access {
         if let Some(member) = member {
             self.on_op_changed(id.feed, authority, member, &mut affected);
         }
-        Ok(affected)
+        Ok(self.keeps.with_kept(affected))
     }
 
     /// Removes the operation of an entry that is no longer retained. Returns the members to
     /// re-evaluate, like [`insert`](Self::insert).
     pub fn remove(&mut self, id: &EntryId) -> BTreeSet<PublicKey> {
         let mut affected = BTreeSet::new();
-        let Some(op) = self.ops.remove(id) else { return affected };
+        let Some(op) = self.ops.remove(id) else { return self.keeps.remove(id) };
         self.references -= reference_count(&op.change);
         let of_feed = |other: &EntryId| other.feed == id.feed;
         let mut rest = self.ops.range(first_of(id.feed)..).take_while(|(other, _)| of_feed(other));
@@ -335,7 +346,7 @@ impl Access {
         if op.counts {
             self.on_op_changed(id.feed, op.authority, member, &mut affected);
         }
-        affected
+        self.keeps.with_kept(affected)
     }
 
     /// Records that this replica has every entry from number 1 up to `pin`, an entry that a removal
@@ -398,7 +409,7 @@ impl Access {
     fn on_held_changed(&mut self, feed: FeedId) -> BTreeSet<PublicKey> {
         let mut affected = [feed.author].into();
         self.reevaluate(feed, |other| *other == feed, &mut affected);
-        affected
+        self.keeps.with_kept(affected)
     }
 
     /// Recomputes which operations take effect in the selected feeds, starting at `first`, and
@@ -447,7 +458,7 @@ const fn first_of(feed: FeedId) -> EntryId {
 /// Whether a feed with this rank may contain this operation: rule 2 of the [module](self).
 const fn permits(rank: Role, change: &AccessOp) -> bool {
     match (rank, change) {
-        (Role::Owner, _) => true,
+        (Role::Owner, _) | (Role::Admin | Role::Writer, AccessOp::Keep { .. }) => true,
         (Role::Admin, AccessOp::Grant { role, .. }) => matches!(role, Role::Reader | Role::Writer),
         (Role::Admin, AccessOp::Admit { role, .. }) => {
             matches!(role, None | Some(Role::Reader | Role::Writer))

@@ -58,7 +58,10 @@ mod sealed;
 
 pub(crate) use self::sealed::{KEPT_FILES, Opened};
 pub use self::{
-    access::{AccessError, AccessOp, FeedPin, MAX_ACCESS_OP, MAX_OVER, MAX_PINS, MAX_RUNS, Run},
+    access::{
+        AccessError, AccessOp, FeedPin, KeptTip, MAX_ACCESS_OP, MAX_KEPT, MAX_OVER, MAX_PINS,
+        MAX_RUNS, Run,
+    },
     body::{Authority, Content, MAX_FRONTIER, MAX_ROWS_PER_FEED},
     cipher::{ContentKey, KeyRecord},
     draft::{Draft, DraftError, Place},

@@ -14,8 +14,8 @@
 //! [`Branches`](super::feed::Branches). Those also need 72 bytes of memory for each entry of the
 //! feed above the new one.
 //!
-//! Keys, locked entries, discards, restated values and what is kept of revoked entries are parts
-//! with private state. The store passes each entry that it stores or drops on to them.
+//! Keys, locked entries, discards, restated values and the trash are parts with private state. The
+//! store passes each entry that it stores or drops on to them.
 
 mod catalog;
 mod discarded;
@@ -23,6 +23,8 @@ mod document_log;
 mod documents;
 mod keyring;
 mod layout;
+#[cfg(feature = "net")]
+pub(crate) mod losses;
 mod lost;
 mod pages;
 mod pinned_fork;
@@ -30,9 +32,9 @@ mod private;
 mod restated;
 mod revocation;
 pub mod salvage;
-mod shelf;
 mod spares;
 mod traces;
+mod trash;
 mod walk;
 
 use std::{collections::BTreeSet, ops::Range};
@@ -60,6 +62,7 @@ pub(crate) use self::{
     revocation::Revoked,
     spares::{spare, spare_with},
     traces::has_proof,
+    trash::{RETENTION, TrashedChain},
 };
 use super::{
     entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
@@ -105,6 +108,7 @@ pub struct EntryStore<R> {
     spares: spares::Spares,
     traces: traces::Traces,
     revoked: Revoked,
+    trash: trash::Trash,
     keyring: keyring::Keyring,
     locked: private::Locked,
     /// The bytes of a private space's retained entries.
@@ -138,6 +142,7 @@ impl<R: Rows> EntryStore<R> {
             spares: spares::Spares::read(&rows)?,
             traces: traces::Traces::read(&rows)?,
             revoked: Revoked::default(),
+            trash: trash::Trash::read(&rows)?,
             keyring: keyring::Keyring::read(&rows)?,
             locked: private::Locked::read(&rows)?,
             size: private::read_size(&rows)?,
@@ -322,6 +327,9 @@ impl<R: Rows> EntryStore<R> {
         let mut gone = Vec::new();
         if let Some(evicted) = placed.evicted() {
             for node in kept.above(evicted) {
+                if let Some(entry) = self.entry(local, node.tip())? {
+                    self.put_in_trash(&entry, self.at(local).authority)?;
+                }
                 gone.extend(self.drop_entry(local, node.tip(), is_recounted)?);
             }
         }

@@ -26,7 +26,7 @@ pub enum Request {
     Knows(Hash),
     /// Merges profiles with another node of the same person.
     Exchange(Profile),
-    /// Asks a writer to store a member's card in a space, where admins find it.
+    /// Hands a member's card to a node of a space, which stores it and passes it on to admins.
     Present(SpaceId, Card),
     /// Redeems an invite, for the sender's person if it has one.
     Redeem(Secret, Option<Card>),

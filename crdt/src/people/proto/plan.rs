@@ -67,6 +67,20 @@ impl<'a> Planner<'a> {
         plan
     }
 
+    /// Returns what admits the person of a device that became a reader or writer before it had one.
+    /// A device brings in only one person.
+    pub fn adoption(&self, card: &Card, device: PublicKey) -> Vec<Amendment> {
+        let person = card.person();
+        let is_new = self.access.changes_of(person).next().is_none()
+            && !self.access.genesis().is_owner(&person)
+            && card.kind_of(&device) == Some(NodeKind::Device)
+            && self.access.delegations().all(|(node, _)| node != device);
+        match self.access.role_as_person(&device).filter(|role| is_new && *role < Role::Admin) {
+            Some(role) => self.invite(card, role, device),
+            None => Vec::new(),
+        }
+    }
+
     /// Returns what expels a member, with the nodes that were admitted only for it.
     pub fn expel(&self, member: PublicKey) -> Vec<Amendment> {
         let nodes = self.orphans(&[], Some(member)).into_iter().map(Amendment::Expel);
@@ -99,7 +113,15 @@ impl<'a> Planner<'a> {
             })
         };
         let members = self.access.members().map(|(key, _)| key).filter(|key| self.outranks(key));
-        members.filter(|key| self.access.grants(key).all(|grant| has_lapsed(key, grant))).collect()
+        let is_orphan = |key: &PublicKey| {
+            // A device may also have a grant from before it had a person.
+            let was_device =
+                self.access.grants(key).any(|of| of.role.is_some() && has_lapsed(key, of));
+            self.access
+                .grants(key)
+                .all(|of| has_lapsed(key, of) || (was_device && of.person.is_none()))
+        };
+        members.filter(is_orphan).collect()
     }
 
     fn grants(

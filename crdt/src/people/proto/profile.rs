@@ -74,6 +74,11 @@ impl Profile {
         self.spaces.get(space).is_some_and(|listing| !self.card.has_removed(&listing.device))
     }
 
+    /// Whether the person has taken a space off the list.
+    pub fn has_forgotten(&self, space: &SpaceId) -> bool {
+        self.forgotten.contains_key(space)
+    }
+
     /// Lists a private space, unless it is forgotten or the list is full.
     pub fn list(&mut self, device: &SecretKey, genesis: &Genesis) {
         if !self.is_vouched_for(&genesis.space_id()) {

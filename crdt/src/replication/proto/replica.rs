@@ -54,9 +54,9 @@
 //!     entry gives its parent's hash, so a peer can only stage entries that the removal pins. Once
 //!     the chain reaches a retained entry, the whole chain is retained and the removal takes
 //!     effect.
-//! 14. **Set aside.** If access control drops local entries, a copy is kept, and restored if the
-//!     decision is reversed. That happens if the member who removed their author is removed in
-//!     turn, and by then no other replica may have a copy.
+//! 14. **The trash.** Entries that a replica drops go to its trash, and return if access control
+//!     asks for them again. They stay for 30 days from when a writer knew of them, or until an
+//!     owner's next discard. Local entries always stay, and others while their removal can lapse.
 //! 15. **Discarded payloads** are [checked](crate::proto::compact) and then dropped incrementally.
 //!     A payload that is still live on this replica is kept, since the entries that supersede it
 //!     may be in transit. It is kept until this replica has caught up with a peer that knows of the
@@ -79,6 +79,11 @@
 //!     removal. A writer gives each key that it has to every recipient that lacks a true record of
 //!     it. An entry whose key is missing is stored and forwarded, and takes effect when the key
 //!     arrives. What fails after decryption is never the sender's fault.
+//! 21. **Keeps.** A [keeping](Replica::keeping) replica that may write signs a
+//!     [keep](crate::proto::entry::AccessOp::Keep) before a removal would revoke content that
+//!     counts on it, in the same commit. It also keeps what a remaining writer cites. It signs none
+//!     before its first sync, or while a remaining member is known to run an earlier release. Other
+//!     replicas report their trash, from which a user can have a keep signed.
 //!
 //! Invariants: two replicas with equal digests retain the same entries. An entry reported as
 //! written or acknowledged survives every crash, unless a [fork](crate::proto::feed) rule evicts
@@ -103,6 +108,7 @@
 //! | `OwnRole` | the proof that this node was expelled | 11 |
 //! | `Warnings` | what users are told, and until when | 17 |
 //! | `Repairs` | what is written again after removals, forks and compactions | 18, 19 |
+//! | `Keeping` | whether this node signs keeps | 21 |
 //! | `Encryption` | the current key, and who still lacks keys | 20 |
 //!
 //! A `Writer` borrows the parts that a local entry needs, for the time of one input.
@@ -116,12 +122,15 @@
 //! [`Overlay`]: crate::proto::rows::Overlay
 
 mod branch_limiter;
+#[cfg(feature = "net")]
+mod cards;
 mod carrying;
 mod clock;
 mod commits;
 mod delivery;
 mod encryption;
 mod incoming;
+mod keeping;
 mod late_feeds;
 mod limits;
 mod outbox;
@@ -151,6 +160,7 @@ use self::{
     clock::WallClock,
     commits::{Commits, Synced},
     encryption::Encryption,
+    keeping::Keeping,
     limits::KeeperQuota,
     outbox::Outbox,
     random::Random,
@@ -167,6 +177,7 @@ use self::{
 };
 pub use self::{
     delivery::{Delivery, SyncError},
+    keeping::RevokedChain,
     limits::{DEFAULT_KEEPER_QUOTA, Limit, Usage},
     session::SyncPeer,
     types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
@@ -233,6 +244,9 @@ pub struct Replica<B: Base> {
     sessions: Sessions,
     branch_limiter: BranchLimiter,
     repairs: Repairs,
+    keeping: Keeping,
+    /// Whether this node's person has had their keepers delete the space.
+    is_forgotten: bool,
     doubt: Doubt,
     keeper_quota: KeeperQuota,
     warnings: Warnings,
@@ -268,6 +282,8 @@ impl<B: Base> Replica<B> {
             sessions: Sessions::new(config.max_sessions),
             branch_limiter: BranchLimiter::default(),
             repairs: Repairs::default(),
+            keeping: Keeping::default(),
+            is_forgotten: false,
             doubt: Doubt::default(),
             keeper_quota: KeeperQuota::default(),
             warnings: Warnings::default(),
@@ -291,6 +307,7 @@ impl<B: Base> Replica<B> {
         self.log.load_access()?;
         self.pass_on_changes(Time::ZERO);
         self.role.load(&self.log)?;
+        self.keeping = Keeping::load(self.log.store().rows())?;
         self.doubt = Doubt::load(self.log.store().rows(), self.owns())?;
         self.signers.load_times(&self.log, &self.synced)
     }
@@ -319,7 +336,8 @@ impl<B: Base> Replica<B> {
     pub fn amend(&mut self, now: Time, token: u64, amendments: &[Amendment]) {
         self.request(now, token, |replica| {
             replica.check_not_busy()?;
-            replica.writer(now).amend(amendments)
+            let has_own_feed = replica.keeping.is_enabled() && replica.genesis().is_private();
+            replica.writer(now).amend(amendments, has_own_feed)
         });
     }
 
@@ -358,6 +376,7 @@ impl<B: Base> Replica<B> {
     #[cfg(any(feature = "net", test))]
     pub(crate) const fn note_restored(&mut self) {
         self.doubt.set(self.owns());
+        self.keeping.await_sync();
     }
 
     /// Decides on a compaction that discards entries with several operations.
@@ -407,10 +426,14 @@ impl<B: Base> Replica<B> {
         self.writer_with_repairs(now).0
     }
 
-    fn writer_with_repairs(&mut self, now: Time) -> (Writer<'_, B>, &mut Repairs) {
+    fn writer_with_repairs(&mut self, now: Time) -> (Writer<'_, B>, &mut Repairs, &Keeping) {
         let Self { log, signers, role, encryption, citations, random, repairs, .. } = self;
         let wall = self.clock.at(now);
-        (Writer { now, wall, log, signers, role, encryption, citations, random }, repairs)
+        (
+            Writer { now, wall, log, signers, role, encryption, citations, random },
+            repairs,
+            &self.keeping,
+        )
     }
 
     fn sessions(&mut self, now: Time) -> (&mut Sessions, Context<'_, B>) {
@@ -465,13 +488,20 @@ impl<B: Base> Replica<B> {
         if self.commits.is_busy() { Err(refused(WriteError::Busy)) } else { Ok(()) }
     }
 
+    fn check_may_write(&self) -> Result<(), Abort<B::Error>> {
+        if self.role.is_expelled() {
+            return Err(refused(WriteError::NotGranted));
+        }
+        if self.log.has_lost_admin_beside(&self.signers.me()) {
+            return Err(refused(WriteError::LostAdmin));
+        }
+        self.check_not_busy()
+    }
+
     /// Runs a write that needs a role.
     fn write(&mut self, now: Time, token: u64, write: impl FnOnce(Writer<'_, B>) -> Written<B>) {
         self.request(now, token, |replica| {
-            if replica.role.is_expelled() {
-                return Err(refused(WriteError::NotGranted));
-            }
-            replica.check_not_busy()?;
+            replica.check_may_write()?;
             write(replica.writer(now))
         });
     }
@@ -481,7 +511,7 @@ impl<B: Base> Replica<B> {
         if !self.owns() {
             return Err(refused(SpaceRuleError::Discard));
         }
-        let (mut writer, repairs) = self.writer_with_repairs(now);
+        let (mut writer, repairs, _) = self.writer_with_repairs(now);
         repairs.withdrawals.finish(&mut writer)?;
         writer.discard(runs)
     }
@@ -520,16 +550,19 @@ impl<B: Base> Replica<B> {
     }
 
     fn after_input(&mut self, now: Time) -> Result<(), B::Error> {
+        self.keep_accepted(now)?;
         self.pass_on_changes(now);
         self.log.activate_keys()?;
         let clock = self.clock;
-        let (mut writer, repairs) = self.writer_with_repairs(now);
-        let carried = repairs.carrying.carry(&mut writer, &mut repairs.withdrawals, &clock)?;
+        let (mut writer, Repairs { carrying, withdrawals, .. }, keeping) =
+            self.writer_with_repairs(now);
+        let signs_keeps = keeping.signs(&writer);
+        let has_spares = carrying.carry(&mut writer, withdrawals, &clock, signs_keeps)?;
+        // A repair may have signed a removal or a keep.
+        self.keep_accepted(now)?;
+        self.tend_trash(now)?;
         self.pass_on_changes(now);
-        if let Some(warning) = carried.warning {
-            self.warn(now, warning, LONG);
-        }
-        if carried.has_spares {
+        if has_spares {
             self.announce(now);
         }
         let (sessions, mut cx) = self.sessions(now);
@@ -568,7 +601,7 @@ impl<B: Base> Replica<B> {
 
     fn on_timeout(&mut self, now: Time) -> Result<(), B::Error> {
         self.log.tend(now)?;
-        let (mut writer, repairs) = self.writer_with_repairs(now);
+        let (mut writer, repairs, _) = self.writer_with_repairs(now);
         writer.share_keys()?;
         repairs.withdrawals.withdraw_some(&mut writer)?;
         repairs.rescues.rescue(&mut writer)?;
@@ -623,7 +656,9 @@ impl<B: Base> Protocol for Replica<B> {
                 self.write(now, token, |mut writer| writer.edit(&edits))
             }
             Input::Change { token, member, change } => {
-                self.write(now, token, |mut writer| writer.amend(&[Amendment::of(member, change)]));
+                self.write(now, token, |mut writer| {
+                    writer.amend(&[Amendment::of(member, change)], false)
+                });
             }
             Input::Discard { token, runs } => {
                 self.request(now, token, |replica| replica.discard(now, &runs));

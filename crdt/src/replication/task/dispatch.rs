@@ -91,7 +91,8 @@ impl Driver {
             Request::Members { space, reply } => self.inspect(&space, reply, Member::all),
             Request::Role { space, member, reply } => {
                 let open = active_space(&mut self.spaces, &space);
-                let _ = reply.send(open.and_then(|open| open.replica.access().role_of(&member)));
+                let replica = open.map(|open| &open.replica).filter(|of| of.may_read(&member));
+                let _ = reply.send(replica.and_then(|replica| replica.access().role_of(&member)));
             }
             Request::OwnRole { space, reply } => {
                 let open = active_space(&mut self.spaces, &space);

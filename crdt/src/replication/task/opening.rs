@@ -98,6 +98,7 @@ impl Driver {
             relinked: BTreeMap::new(),
             congested: BTreeMap::new(),
             interests: None,
+            data: None,
             observers: Observers::default(),
             pending: Commit::default(),
             queued_edits: 0,
@@ -178,7 +179,7 @@ impl Driver {
         let keys = Keys { own: self.key.clone(), owner: Some(owner) };
         let config = Config::default();
         let mut replica =
-            Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?.asking();
+            Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?.keeping();
         replica.handle(self.now(), Input::Wall(wall()));
         replica.set_keeper_quota(self.keeper_quota);
         if genesis.is_private() {
@@ -220,6 +221,7 @@ impl Driver {
             part,
             presence: None,
             search: Default::default(),
+            is_marked: false,
         };
         self.spaces.insert(space, open);
         self.drain(space);

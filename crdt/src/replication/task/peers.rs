@@ -131,7 +131,11 @@ impl Driver {
                 Step::Remind => self.queue(peer, Frame::Reminder(ours)),
                 // A full queue has dropped the link.
                 Step::Start if !self.links.contains_key(peer) => {}
-                Step::Start => self.handle(space, Input::Connected { peer: key, opens: me < key }),
+                Step::Start => {
+                    self.handle(space, Input::Connected { peer: key, opens: me < key });
+                    // The peer may lack a card.
+                    self.wake_people(space);
+                }
                 Step::Stop => self.handle(space, Input::Disconnected { peer: key }),
             }
         }

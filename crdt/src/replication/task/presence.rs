@@ -71,7 +71,9 @@ impl Driver {
         let Some(listening) = &open.presence else { return };
         // In a private space, presence goes only to those who get keys, and never over a topic.
         let is_private = open.opened.genesis.is_private();
-        let may_listen = |peer: &PublicKey| !is_private || open.replica.access().is_recipient(peer);
+        let may_listen = |peer: &PublicKey| {
+            !is_private || (open.replica.may_read(peer) && open.replica.access().is_recipient(peer))
+        };
         let peers = || open.replica.peers().filter(may_listen);
         if !listening.listeners.peers().eq(peers()) {
             let peers: BTreeMap<_, _> =

@@ -159,8 +159,8 @@ impl<'a> SpaceRepair<'a> {
         let owner = owner_key(key, genesis.salt());
         let authors = [key.public(), owner.public()];
         let keys = Keys { own: key.clone(), owner: Some(owner) };
-        let mut replica =
-            Replica::open(Config::default(), genesis, keys, seed(), storage.clone(), Vec::new())?;
+        let replica = Replica::open(Config::default(), genesis, keys, seed(), storage.clone(), []);
+        let mut replica = replica?.keeping();
         replica.handle(Time::ZERO, Input::Wall(wall()));
         let done = Repaired { space, name, entries: 0, lost: 0, left: 0 };
         Ok(Self { store, storage, replica, authors, offers: 0, done })
@@ -289,8 +289,8 @@ impl<'a> SpaceRepair<'a> {
         Ok(())
     }
 
-    /// Offers the staged entries. If one of this node's own entries is rejected, it is copied to
-    /// the new store and stays staged.
+    /// Offers the staged entries, so that revoked ones return to the trash. If one of this node's
+    /// own entries is rejected, it is copied to the new store and stays staged.
     fn replay_staged(
         &mut self,
         rows: &SpaceStore,

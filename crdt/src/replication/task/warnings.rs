@@ -37,14 +37,16 @@ pub(super) fn problem(warning: &Warning) -> Problem {
         Warning::Refused { peer, .. } | Warning::LacksLateFeeds { peer } => {
             (ProblemKind::Refused, Some(peer))
         }
-        Warning::Different { peer, .. } => (ProblemKind::Different, Some(peer)),
+        Warning::Different { peer, .. } | Warning::LacksKeeps { peer } => {
+            (ProblemKind::Different, Some(peer))
+        }
         Warning::Older { peer } => (ProblemKind::OlderRelease, Some(peer)),
     };
     Problem { kind, peer: peer.map(peer_id), message: describe(warning, wall()) }
 }
 
 const EXPELLED: &str = "this node was expelled from the space: it can't write, and its writes that \
-                        the admin had not received are void; ask an admin to grant it a role \
+                        no writer had received are void; ask an admin to grant it a role \
                         again, or close or delete the space on this node";
 const NO_ROLE: &str = "this node has no role in the space, so it receives nothing: ask an admin to \
                        grant it one";
@@ -105,12 +107,14 @@ fn describe(warning: &Warning, now: Wall) -> String {
              documents differently after a removal, migration or deletion: upgrade it",
             peer_id(peer)
         ),
-        Warning::RevokedTooMuch { author } => format!(
-            "a removal revoked more than 64 MiB, and this node didn't keep all entries of {}: if \
-             that removal lapses, or overwritten values return, import an archive from before it \
-             on a node that may write",
-            peer_id(author)
+        Warning::LacksKeeps { peer } => format!(
+            "peer {} runs an older release, so it lacks writes of removed members that the other \
+             nodes have kept: upgrade it, and they arrive",
+            peer_id(peer)
         ),
+        Warning::RevokedTooMuch { author } => {
+            format!("this node didn't keep all revoked entries of {}", peer_id(author))
+        }
         Warning::Twin => {
             "another node is writing with this node's key, which is unsupported and may lose \
              writes of either node: stop one of them and give it its own data folder"

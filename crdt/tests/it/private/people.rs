@@ -2,7 +2,7 @@
 
 use super::*;
 
-async fn person(name: &str) -> (Device, Words) {
+pub(super) async fn person(name: &str) -> (Device, Words) {
     let device = Device::new().await;
     let words = device.people.create(name, "laptop").await.unwrap();
     (device, words)
@@ -43,6 +43,7 @@ async fn the_words_remove_the_first_device_and_then_outlive_all() {
     deliver(&on_phone, 1).await;
     until("the laptop is told", async || !laptop.people.warnings().is_empty()).await;
     assert!(!has(&diary, "second"));
+    assert!(has(&laptop.spaces.copy(&diary, "rescued", Mode::Granted).await.unwrap(), "first"));
     laptop.node.shutdown().await;
     phone.node.shutdown().await;
 
@@ -132,6 +133,11 @@ async fn a_keeper_takes_later_spaces_and_deletes_forgotten_ones() {
     deliver(&stays, 1).await;
     laptop.people.forget_space(&words, goes.id()).await.unwrap();
     until("one is left", async || keeper.spaces.list().await.unwrap().len() == 1).await;
+    let phone = laptop.link(&words, NodeKind::Device, "tablet").await;
+    phone.join(&goes).await;
+    write(&goes, "late").await;
+    deliver(&goes, 1).await;
+    phone.node.shutdown().await;
     keeper.people.stop_keeping(&words.person()).await.unwrap();
     assert!(keeper.spaces.list().await.unwrap().is_empty());
     let phone = laptop.link(&words, NodeKind::Device, "phone").await;
@@ -242,4 +248,46 @@ async fn an_expulsion_first_fetches_what_a_running_keeper_has_of_the_member() {
     let album = laptop.space("album").await;
     album.remove(&friend.id()).await.unwrap();
     read(&album, "199").await;
+}
+
+#[tokio::test]
+async fn a_readers_removal_of_a_device_reaches_the_admin_through_a_keeper() {
+    let (host, host_words) = person("Ada").await;
+    let space = host.create("trip").await;
+    let keeper = host.link(&host_words, NodeKind::Keeper, "server").await;
+    let (laptop, words) = person("Bo").await;
+    let phone = laptop.link(&words, NodeKind::Device, "phone").await;
+    laptop.invited(&space, Role::Reader).await;
+    write(&space, "plan").await;
+    read(&phone.space("trip").await, "plan").await;
+    deliver(&space, 3).await;
+    drop(space);
+    let host = host.stop().await;
+    laptop.node.shutdown().await;
+
+    phone.people.remove(&words, &laptop.id(), true).await.unwrap();
+    until_role(&keeper.space("trip").await, laptop.id(), None).await;
+    phone.node.shutdown().await;
+    let host = Device::start(host, Some(&keeper)).await;
+    let space = host.space("trip").await;
+    let is_member =
+        async || space.members().await.unwrap().iter().any(|one| one.peer() == laptop.id());
+    until("the laptop is expelled", async || !is_member().await).await;
+}
+
+#[tokio::test]
+async fn a_device_that_was_invited_before_it_had_a_person_brings_the_person_in() {
+    let (host, _) = person("Ada").await;
+    let space = host.create("trip").await;
+    write(&space, "plan").await;
+    let laptop = Device::new().await;
+    read(&laptop.invited(&space, Role::Writer).await, "plan").await;
+    let words = laptop.people.create("Bo", "laptop").await.unwrap();
+    let phone = laptop.link(&words, NodeKind::Device, "phone").await;
+    until_role(&space, phone.id(), Some(Role::Writer)).await;
+    read(&phone.space("trip").await, "plan").await;
+    phone.people.remove(&words, &laptop.id(), true).await.unwrap();
+    let is_member =
+        async || space.members().await.unwrap().iter().any(|one| one.peer() == laptop.id());
+    until("the laptop is expelled", async || !is_member().await).await;
 }

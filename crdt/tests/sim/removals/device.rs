@@ -34,6 +34,8 @@ pub(super) enum Setting {
     Private,
     /// A private space whose server is a keeper.
     Kept,
+    /// The same, with replicas that sign keeps.
+    Keeping,
 }
 
 thread_local! {
@@ -75,8 +77,9 @@ fn open(number: usize, disk: Disk, tips: impl IntoIterator<Item = EntryId>) -> R
     // A device that has written draws other feed ids after its restart.
     let mut seed = [u8::try_from(number).unwrap(); 32];
     seed[..8].copy_from_slice(&(disk.len() as u64).to_be_bytes());
+    let replica = Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap();
     let mut replica =
-        Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap().asking();
+        if SETTING.get() == Setting::Keeping { replica.keeping() } else { replica.asking() };
     replica.handle(Time::ZERO, Input::Wall(WALL));
     replica
 }
@@ -124,7 +127,7 @@ impl Device {
         self.drain()
     }
 
-    fn drain(&mut self) -> bool {
+    pub(super) fn drain(&mut self) -> bool {
         let mut is_written = false;
         let mut is_rebuilt = false;
         while let Some(output) = self.replica.poll_output() {

@@ -28,7 +28,7 @@ fn found() -> Vec<Replica<Disk>> {
     let mut owner = Device::new(OWNER);
     let roles = [Role::Admin, Role::Admin, Role::Writer, Role::Writer, Role::Reader];
     for (key, role) in KEYS.iter().zip(roles) {
-        if role == Role::Reader && SETTING.get() == Setting::Kept {
+        if role == Role::Reader && SETTING.get() >= Setting::Kept {
             owner.grant_keeper(SERVER);
             continue;
         }
@@ -121,8 +121,14 @@ impl Network {
 
     /// Connects two devices for a few seconds.
     pub(super) fn meet(&mut self, one: usize, other: usize) {
+        self.meet_and(one, other, |_| {});
+    }
+
+    /// Like [`meet`](Self::meet). The first device acts once they have compared.
+    pub(super) fn meet_and(&mut self, one: usize, other: usize, act: impl FnOnce(&mut Device)) {
         self.connect(one, other);
         while self.deliver(one, other) {}
+        act(&mut self.devices[one]);
         for _ in 0..3 {
             self.pass(Duration::from_secs(2));
             while self.deliver(one, other) {}

@@ -28,11 +28,11 @@ use super::{
 const STEPS: u8 = 24;
 const SECRET: &[u8] = b"this is secret number ";
 
-fn secret(number: u8) -> Vec<u8> {
+pub(super) fn secret(number: u8) -> Vec<u8> {
     [SECRET, &[number]].concat()
 }
 
-fn contains(bytes: &[u8], part: &[u8]) -> bool {
+pub(super) fn contains(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
 
@@ -63,17 +63,17 @@ impl Device {
 }
 
 #[derive(Default)]
-struct Eavesdropper(BTreeMap<Hash, Entry>);
+pub(super) struct Eavesdropper(BTreeMap<Hash, Entry>);
 
 impl Eavesdropper {
-    fn listen(&mut self, network: &Network) {
+    pub(super) fn listen(&mut self, network: &Network) {
         for entry in network.devices.iter().flat_map(Device::entries) {
             self.0.entry(entry.header().hash()).or_insert(entry);
         }
     }
 
     /// Returns all plaintexts that a device's key leads to, joined.
-    fn opens_as(&self, device: usize) -> Vec<u8> {
+    pub(super) fn opens_as(&self, device: usize) -> Vec<u8> {
         let records = self.0.values().flat_map(Entry::key_records);
         let own = records.filter(|record| record.recipient == KEYS[device].public());
         let keys = own.filter_map(|record| record.open(&genesis().space_id(), &KEYS[device]));
@@ -222,8 +222,8 @@ impl History {
     }
 }
 
-fn history(run: Run) -> Outcome {
-    SETTING.set(Setting::Kept);
+fn history(setting: Setting, run: Run) -> Outcome {
+    SETTING.set(setting);
     let mut history = History {
         network: Network::new(),
         draw: run.draw,
@@ -250,5 +250,12 @@ fn the_expelled_read_nothing_new_and_members_agree() {
         // In 2314 a removal pins a fork. In the others a third branch evicts a removal.
         .regressions(&[894, 1844, 2314, 5227, 8892])
         .sometimes(&["discarded", "forked", "kept from a former reader", "newcomer"])
-        .run(history);
+        .run(|run| history(Setting::Kept, run));
+}
+
+#[test]
+fn the_same_holds_with_keeps() {
+    Runner::new(env!("CARGO_PKG_NAME"), "the_same_holds_with_keeps")
+        .seeds_up_to(6)
+        .run(|run| history(Setting::Keeping, run));
 }

@@ -22,7 +22,7 @@ pub struct Missing {
 impl Network {
     pub(super) fn heal(&mut self, now: Time) {
         let book = &self.address_book;
-        let remembered = || book.seen_within(address_book::MAX_AGE);
+        let remembered = || book.remembered(address_book::MAX_AGE);
         for mut dial in self.planner.heal(now, remembered, |peer| book.addresses(peer).to_vec()) {
             if let Dial::Peer(peer, addresses) = &mut dial
                 && !self.planner.contacts().is_seed(peer)

@@ -9,7 +9,7 @@ use super::{
     notes::{self, NAME, SPACE},
 };
 use crate::{
-    clock::{note, until},
+    clock::{PATIENCE, date, note, until},
     proto::{
         devices::{
             ADMIN, FOUNDER,
@@ -106,6 +106,23 @@ impl Devices {
             self.quit(device)?;
         }
         Ok(())
+    }
+
+    pub(super) fn wreck(&mut self) -> Result<()> {
+        self.count("restores from the trash");
+        self.meet()?;
+        let since = date();
+        let (api, thief) = (self.machines[ADMIN].api, &self.machines[ADMIN].peer);
+        for item in notes::read(api, true)?.items {
+            if !matches!(item, Item::Letter(_)) {
+                notes::write(api, Write::Remove(item))?;
+            }
+        }
+        self.deliver(ADMIN, self.members().len())?;
+        // Files that no member ever got can't come back, and aren't owed.
+        let line = format!("space restore {NAME} --device {thief} --since {since}");
+        self.machines[FOUNDER].command(&line, PATIENCE)?;
+        self.meet()
     }
 
     pub(super) fn recover(&mut self) -> Result<()> {

@@ -51,6 +51,8 @@ pub(crate) enum Step {
     Meet,
     /// Each device is on by itself, twice in turn, with only the keeper.
     Relay,
+    /// The admin deletes all keys and files, and the founder restores them from the trash.
+    Wreck,
     /// All devices are lost, and the words bring the space back from the keeper.
     Recover,
 }
@@ -88,7 +90,9 @@ impl Plan {
         let mut plan = Self { access: PRIVATE, released: BTreeSet::new(), ..Self::draw(seed) };
         plan.steps.retain(|step| !matches!(step, Step::Upgrade(_)));
         plan.steps.extend(seed.is_multiple_of(3).then_some(Step::Relay));
-        plan.steps.extend([Step::Meet, Step::Recover]);
+        plan.steps.push(Step::Meet);
+        plan.steps.extend((seed % 4 == 1).then_some(Step::Wreck));
+        plan.steps.push(Step::Recover);
         plan
     }
 
@@ -244,7 +248,7 @@ mod tests {
                         (away.insert(device) && away.len() < plan.devices) || !waits
                     }
                     Step::Compact => !away.contains(&FOUNDER),
-                    Step::Meet | Step::Relay | Step::Recover => {
+                    Step::Meet | Step::Relay | Step::Wreck | Step::Recover => {
                         away.clear();
                         true
                     }

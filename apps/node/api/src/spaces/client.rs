@@ -10,8 +10,9 @@ use serde_json::Value;
 
 use super::{
     MapBatch, MapEvent, MapPage, NewSpace, NewSpaceInvite, Space, SpaceAccess, SpaceCompacted,
-    SpaceContents, SpaceCopy, SpaceEvent, SpaceGrant, SpaceImported, SpaceInvite, SpaceMembers,
-    SpaceMode, SpacePeople, SpaceRequest, SpaceRole, SpaceStanding, SpaceSync, SpaceTicket, Spaces,
+    SpaceContents, SpaceCopy, SpaceEvent, SpaceGrant, SpaceGuest, SpaceImported, SpaceInvite,
+    SpaceMembers, SpaceMode, SpacePeople, SpaceRequest, SpaceRole, SpaceStanding, SpaceSync,
+    SpaceTicket, Spaces,
 };
 use crate::{
     client::{Client, ClientError, Events, TIMEOUT},
@@ -120,6 +121,12 @@ impl Client {
     /// Lists the node's open invites to a space.
     pub async fn space_invites(&self, space: &str) -> Result<Vec<SpaceInvite>, ClientError> {
         let url = self.path(["v1", "spaces", space, "invites"])?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Lists the guests that the members' nodes have named.
+    pub async fn space_guests(&self, space: &str) -> Result<Vec<SpaceGuest>, ClientError> {
+        let url = self.path(["v1", "spaces", space, "guests"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 

@@ -20,3 +20,18 @@ pub struct SpaceUser {
     #[serde(skip)]
     pub _non_exhaustive: (),
 }
+
+/// A visitor of an app, who uses a space through a member's node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SpaceGuest {
+    /// The node that hosts the guest.
+    #[schema(value_type = String)]
+    pub node: PeerId,
+    /// The name that the node gave its guest.
+    pub name: String,
+    /// `reader` or `writer`, or `owner` if the guest has created the space.
+    pub role: String,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}

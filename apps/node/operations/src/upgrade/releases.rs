@@ -137,8 +137,10 @@ pub const RELEASES: &[Release] = &[
         lacks_kinds: &[],
         follows_recoveries: true,
         has_new_rules: true,
-        lacks_settings: &[],
-        avoid: &[],
+        lacks_settings: &["attachments.person_quota"],
+        avoid: &[
+            "expelling members of spaces: if a node keeps their writes, that release can't open the space",
+        ],
     },
 ];
 

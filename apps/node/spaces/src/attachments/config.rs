@@ -11,6 +11,8 @@ pub struct AttachmentsSettings {
     quota: Option<u64>,
     #[serde(deserialize_with = "values::some_size")]
     space_quota: Option<u64>,
+    #[serde(deserialize_with = "values::some_size")]
+    person_quota: Option<u64>,
     #[serde(deserialize_with = "values::word")]
     on_demand: bool,
     #[serde(deserialize_with = "values::word")]
@@ -22,6 +24,7 @@ impl AttachmentsSettings {
         let mut config = AttachmentConfig::default();
         config.quota = self.quota.unwrap_or(config.quota);
         config.space_quota = self.space_quota.unwrap_or(config.space_quota);
+        config.person_quota = self.person_quota.unwrap_or(config.person_quota);
         config.on_demand = self.on_demand;
         config.keep_deleted = self.keep_deleted;
         config
@@ -40,6 +43,12 @@ impl Section for AttachmentsSettings {
             "attachments.space_quota",
             "Disk quota for the files of each space. Default: only attachments.quota applies.",
             "\"1GiB\"",
+        ),
+        key(
+            "attachments.person_quota",
+            "On a keeper, the disk quota for the files of each person. Default: only \
+             attachments.quota applies.",
+            "\"4GiB\"",
         ),
         key(
             "attachments.on_demand",

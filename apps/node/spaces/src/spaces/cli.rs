@@ -3,7 +3,7 @@
 use std::{
     num::NonZeroUsize,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use aether_mesh::PeerId;
@@ -138,8 +138,7 @@ pub enum Space {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Remove a member from a space; only those of its entries that the local node already has stay
-    /// valid
+    /// Remove a member from a space; its writes stay if a remaining writer already has them
     Expel {
         /// The space's id or name
         space: String,
@@ -151,6 +150,10 @@ pub enum Space {
         #[command(flatten)]
         remote: Remote,
     },
+    /// List what was deleted, replaced or revoked, and can be restored
+    Trash(TrashArgs),
+    /// Restore an item from the trash, or all that a device has deleted or changed since a time
+    Restore(RestoreArgs),
     /// Copy a space's content into a new one, without its members and history
     Copy {
         /// The space's id or name
@@ -412,19 +415,72 @@ impl FormatArgs {
     }
 }
 
+/// Arguments of `aether space trash`.
+#[derive(Debug, Args)]
+pub struct TrashArgs {
+    /// The space's id or name
+    pub space: String,
+    /// List only what this device did; its name or id
+    #[arg(long, value_parser = member)]
+    pub device: Option<Member>,
+    /// List only from this time on: how long ago, such as 2d, or 2027-01-03T14:00Z
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    pub since: Option<String>,
+    /// The number of items to list
+    #[arg(long, value_name = "COUNT", default_value = "100", value_parser = typed::count::<usize>)]
+    pub limit: usize,
+    /// Free the deleted files and revoked writes on this node; this cannot be undone
+    #[arg(long, conflicts_with_all = ["device", "since", "limit"])]
+    pub empty: bool,
+    #[command(flatten)]
+    pub remote: Remote,
+}
+
+/// Arguments of `aether space restore`.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// The space's id or name
+    pub space: String,
+    /// The item's id, as `trash` lists it
+    #[arg(value_parser = hex_id, required_unless_present = "device", conflicts_with_all = ["device", "since"])]
+    pub item: Option<String>,
+    /// Undo what this device did; its name or id
+    #[arg(long, value_parser = member, requires = "since")]
+    pub device: Option<Member>,
+    /// From when on: how long ago, such as 2d, or 2027-01-03T14:00Z
+    #[arg(long, value_name = "TIME", value_parser = since, requires = "device")]
+    pub since: Option<String>,
+    #[command(flatten)]
+    pub remote: Remote,
+}
+
+/// Reads a moment, or how long ago it was, and returns it as in RFC 3339.
+fn since(text: &str) -> Result<String, String> {
+    if let Ok(moment) = text.trim().parse::<jiff::Timestamp>() {
+        return Ok(moment.to_string());
+    }
+    if text.contains([':', '-', '/']) {
+        return Err("expected a time with its zone, such as 2027-01-03T14:00+01:00, or how long \
+                    ago, such as 2d"
+            .to_owned());
+    }
+    let moment = Duration::from_secs((aether_mesh::access::wall_now() - time(text)?).as_secs());
+    Ok(humantime::format_rfc3339_millis(UNIX_EPOCH + moment).to_string())
+}
+
 /// A member of a space, as a user names it.
 #[derive(Clone, Debug)]
 pub enum Member {
     /// The id of a node or a person.
     Id(PeerId),
-    /// The name of a person.
-    Person(String),
+    /// The name of a person or a device.
+    Name(String),
 }
 
-/// Takes what isn't meant as an id for a person's name.
+/// Takes what isn't meant as an id for a name.
 fn member(text: &str) -> Result<Member, &'static str> {
     let name = text.trim();
     let is_name = !name.is_empty() && !name.to_lowercase().contains("12d3koo");
     let id = terminal::peer(text).map(Member::Id);
-    id.or_else(|error| is_name.then(|| Member::Person(name.to_owned())).ok_or(error))
+    id.or_else(|error| is_name.then(|| Member::Name(name.to_owned())).ok_or(error))
 }

@@ -2,6 +2,7 @@
 
 mod archive;
 pub(crate) mod members;
+mod trash;
 pub(crate) mod watch;
 
 use std::{
@@ -65,6 +66,8 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         Space::Expel { space, peer, owner, remote } => {
             members::expel(&connect(remote)?, &space, &peer, &owner).await
         }
+        Space::Trash(args) => trash::list(common, &args).await,
+        Space::Restore(args) => trash::restore(common, args).await,
         Space::Copy { space, name, access, remote } => {
             let node = connect(remote)?;
             check_name_is_free(&node, &name).await?;

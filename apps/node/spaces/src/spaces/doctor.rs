@@ -20,6 +20,7 @@ pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
         let Ok(standing) = standing::read(space).await else { continue };
         let Ok(status) = space.status().await else { continue };
         let name = space.name();
+        findings.extend(check_trash(space).await.filter(|_| standing.role.is_some()));
         problems.extend(standing.problems.into_iter().map(|found| (name.to_owned(), found)));
         if status.has_failed {
             let says = format!("{name}: a write to the disk failed, and nothing more is stored");
@@ -36,6 +37,16 @@ pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
     findings.extend(of_problems(problems));
     findings.extend(join_all(all.iter().map(check_keeper)).await.into_iter().flatten());
     limited(findings, "aether space list")
+}
+
+async fn check_trash(space: &Space) -> Option<Finding> {
+    let writes = space.trash().revoked().await.ok()?.into_iter().map(|item| item.size);
+    let writes = writes.reduce(u64::saturating_add)?;
+    let says = format!(
+        "{}: {writes} writes of removed members were revoked; `aether space trash` lists them",
+        space.name()
+    );
+    Some(info("spaces", &says, None))
 }
 
 async fn check_keeper(space: &Space) -> Option<Finding> {

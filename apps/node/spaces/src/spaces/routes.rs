@@ -15,6 +15,7 @@ mod page;
 pub mod refusals;
 mod retry;
 mod sync;
+mod trash;
 pub(crate) mod value;
 mod wait;
 mod watch;
@@ -70,7 +71,9 @@ pub(super) fn table() -> Routes {
         .reader(routes!(archive::archive))
         .reader(routes!(members::members))
         .reader(routes!(members::people))
+        .reader(routes!(members::guests))
         .reader(routes!(invites::invites))
+        .reader(routes!(trash::list))
         .reader(routes!(sync::sync))
         .reader(routes!(sync::show_standing))
         .reader(routes!(wait::wait))
@@ -81,12 +84,14 @@ pub(super) fn table() -> Routes {
         .reader(routes!(events::events))
         .writer(routes!(create))
         .writer(routes!(ticket))
+        .writer(routes!(trash::restore))
         .with(Role::Writer, Input::LARGE.conditional(), routes!(put, remove))
         .with(Role::Writer, Input::LARGE, routes!(write))
         .admin(routes!(join))
         .admin(routes!(copy))
         .admin(routes!(invites::invite))
         .admin(routes!(invites::uninvite))
+        .admin(routes!(trash::empty))
         .admin(routes!(lifecycle::close))
         .admin(routes!(compaction::compact))
         .admin(routes!(lifecycle::open_again))
@@ -508,7 +513,9 @@ pub fn write_problem(error: WriteError) -> Problem {
     use replica::WriteError as Refused;
     let status = match &error {
         WriteError::Edit(_) => StatusCode::PAYLOAD_TOO_LARGE,
-        WriteError::Failed(WriteFailed::Left) => StatusCode::CONFLICT,
+        WriteError::Failed(WriteFailed::Left | WriteFailed::Refused(Refused::LostAdmin)) => {
+            StatusCode::CONFLICT
+        }
         WriteError::Failed(WriteFailed::Refused(Refused::NotGranted | Refused::Access(_))) => {
             StatusCode::FORBIDDEN
         }

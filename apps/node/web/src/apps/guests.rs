@@ -10,13 +10,13 @@ use aether_node_api::{
     apps::{AppGrant, AppResource},
     problem::Problem,
 };
+use aether_node_spaces::rosters::MAX_GUEST;
 use serde::{Deserialize, Serialize};
 
 use super::{grants, invalid, random_id, registry::Record};
 
 const TOKEN: Domain = Domain::new("aether 2026-12 app invite v1");
 pub(super) const MAX_INVITES: usize = 1000;
-pub(super) const MAX_GUEST: usize = 255;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Invite {

@@ -1,47 +1,17 @@
 //! Telling a space's members which guests use it through this node.
 //!
-//! The map `aether guests` has, under a node's id, the highest role of each of its guests. A row
-//! counts only if that node wrote it. A space that anybody can read gets none, unless a page has
-//! created or joined it.
+//! A space that anybody can read gets no roster, unless a page has created or joined it.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use aether_crdt::{Map, Mode, Role, Space};
-use aether_mesh::PeerId;
-use aether_task::spawn_blocking;
+use aether_crdt::{Mode, Space};
+use aether_node_spaces::rosters::{MAX_GUESTS, Roster, read, rosters};
 use tokio::time::timeout;
 
-use super::{
-    AppHost,
-    guests::{MAX_GUEST, MAX_INVITES},
-    registry::Apps,
-};
+use super::{AppHost, registry::Apps};
 
 /// How often rosters are checked besides, since invites expire and the node's roles change.
 const INTERVAL: Duration = Duration::from_secs(60);
-
-type Roster = BTreeMap<String, Role>;
-
-fn rosters(space: &Space) -> Map<String, BTreeMap<String, String>> {
-    space.map("aether guests")
-}
-
-/// Returns the guests that a node has named.
-pub(super) async fn read(space: &Space, node: PeerId) -> Roster {
-    let map = rosters(space);
-    let read = move || {
-        let key = node.to_string();
-        map.author(&key).ok()?.filter(|author| author.node == node)?;
-        map.get(&key).ok()?
-    };
-    let parse = |(guest, role): (String, String)| {
-        let mut known = [Role::Reader, Role::Writer, Role::Owner].into_iter();
-        let role = known.find(|known| known.to_string() == role)?;
-        (guest.len() <= MAX_GUEST).then_some((guest, role))
-    };
-    let stated = spawn_blocking(read).await.ok().flatten().unwrap_or_default();
-    stated.into_iter().filter_map(parse).take(MAX_INVITES).collect()
-}
 
 fn own(apps: &Apps, space: &Space) -> Roster {
     let id = space.id().to_string();
@@ -57,7 +27,7 @@ fn own(apps: &Apps, space: &Space) -> Roster {
             }
         }
     }
-    roster.into_iter().take(MAX_INVITES).collect()
+    roster.into_iter().take(MAX_GUESTS).collect()
 }
 
 async fn update(host: &AppHost, space: &Space) -> anyhow::Result<()> {

@@ -103,3 +103,14 @@ fn a_deleted_file_that_may_return_stays_until_its_room_is_needed() {
     assert_eq!(ledger.freed(), 1);
     assert_eq!(store(&mut ledger, space(1), id(2), 5), Ok(vec![id(1)]));
 }
+
+#[test]
+fn a_persons_quota_covers_all_their_spaces_and_nobody_elses() {
+    let mut ledger = Ledger::new(u64::MAX, u64::MAX).with_person_quota(2 * BLOCK);
+    for (of, person) in [(1, 7), (2, 7), (3, 8)] {
+        ledger.charge_to(space(of), Some(PublicKey::from_bytes([person; 32])));
+    }
+    ledger.reserve(space(1), 0, 2 * BLOCK);
+    assert_eq!(ledger.check_room(space(2), 1).unwrap_err().setting, "person_quota");
+    assert_eq!(ledger.check_room(space(3), 2 * BLOCK), Ok(()));
+}

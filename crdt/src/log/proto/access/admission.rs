@@ -35,17 +35,28 @@ impl Access {
     ///
     /// Costs the same as [`standing`](Self::standing).
     pub fn admit(&self, header: &Header, authority: Authority) -> Result<(), Refusal> {
-        let rank = self.rank(header.feed(), authority)?;
-        if let FeedStatus::Void(void) = self.standing(header.feed(), authority) {
+        let status = self.standing(header.feed(), authority);
+        if let FeedStatus::Void(void) = status {
             return Err(void.into());
         }
+        // Only a keep lets a feed stand without its grant.
+        let rank = self.rank(header.feed(), authority).unwrap_or(Role::Writer);
         let Some(change) = header.access() else { return Ok(()) };
         if !permits(rank, change) {
             return Err(Refusal::Beyond { rank });
         }
-        if !self.ops.contains_key(&header.id()) {
+        // Operations that only a keep retains have no effect, and take no capacity.
+        let may_be_kept =
+            status != FeedStatus::Open && self.kept_in(header.feed()).next().is_some();
+        if !self.ops.contains_key(&header.id()) && !header.is_keep() && !may_be_kept {
             self.check_capacity(header.feed(), authority, change)?;
         }
         Ok(())
+    }
+
+    /// Whether a feed's rank allows a header, if the feed stands or is kept.
+    pub(crate) fn permits(&self, header: &Header, authority: Authority) -> bool {
+        let rank = self.rank(header.feed(), authority).unwrap_or(Role::Writer);
+        header.access().is_none_or(|change| permits(rank, change))
     }
 }

@@ -24,7 +24,7 @@ pub(super) const RESERVE: usize = 16;
 pub(super) const fn reference_count(change: &AccessOp) -> usize {
     match change {
         AccessOp::Grant { over, .. } | AccessOp::Admit { over, .. } => over.len(),
-        AccessOp::Bar { .. } => 0,
+        AccessOp::Bar { .. } | AccessOp::Keep { .. } => 0,
         AccessOp::Remove { pins, .. } => pins.len(),
         AccessOp::Discard { runs, .. } => runs.len(),
     }

@@ -23,7 +23,7 @@ pub enum FeedStatus {
     /// access control invalidates none of their entries.
     Open,
     /// The author was removed. Only the chains of entries that the removals preserve are stored, at
-    /// least one per removal. Some of these entries may have no effect.
+    /// least one per removal, and those that keeps name. Some of these entries may have no effect.
     Pinned(Pinned),
 }
 
@@ -87,6 +87,11 @@ impl Access {
     ///
     /// Costs a few lookups per removal of the author, and one per entry that those removals list.
     pub fn standing(&self, feed: FeedId, authority: Authority) -> FeedStatus {
+        self.with_keeps(feed, authority, self.standing_without_keeps(feed, authority))
+    }
+
+    /// Returns a feed's status by rules 1 to 8, which alone decide on its access operations.
+    pub(crate) fn standing_without_keeps(&self, feed: FeedId, authority: Authority) -> FeedStatus {
         let (rank, over) = match self.resolve(feed, authority) {
             Ok(given) => given,
             Err(void) => return FeedStatus::Void(void),
@@ -132,14 +137,17 @@ impl Access {
     /// The valid authority with the highest rank wins, and ties go to the authority that sorts
     /// first. Branches under any other authority aren't part of the feed, whatever their hashes. So
     /// a feed has the same single rank on every replica, and an admin's rank depends only on
-    /// owners' operations.
+    /// owners' operations. An authority that stands only by a keep comes after all others.
     pub fn authority_of(
         &self,
         feed: FeedId,
         stated: impl IntoIterator<Item = Authority>,
     ) -> Option<Authority> {
-        let stands = |authority: &Authority| match self.standing(feed, *authority) {
-            FeedStatus::Void(_) => None,
+        let stands = |authority: &Authority| match self.standing_without_keeps(feed, *authority) {
+            void @ FeedStatus::Void(_) => {
+                let kept = self.with_keeps(feed, *authority, void);
+                matches!(kept, FeedStatus::Pinned(_)).then_some(Role::Reader)
+            }
             FeedStatus::Open | FeedStatus::Pinned(_) => self.rank(feed, *authority).ok(),
         };
         let ranked =
@@ -224,7 +232,11 @@ impl Access {
 
     /// Returns the rank that an authority gives a feed, and the removals that its grant overrides:
     /// rule 4 of the [module](super).
-    fn resolve(&self, feed: FeedId, authority: Authority) -> Result<(Role, &[Hash]), Void> {
+    pub(super) fn resolve(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+    ) -> Result<(Role, &[Hash]), Void> {
         let Authority::Grant(grant) = authority else {
             return match self.genesis.mode() {
                 _ if self.genesis.is_owner(&feed.author) => Ok((Role::Owner, &[])),
@@ -287,7 +299,7 @@ impl Access {
     /// Computes which access operations of a feed take effect: rule 3 of the [module](super).
     pub(super) fn counted_ops(&self, feed: FeedId, authority: Authority) -> Counted {
         let Ok((rank, _)) = self.resolve(feed, authority) else { return Counted::Nothing };
-        let pinned = match self.standing(feed, authority) {
+        let pinned = match self.standing_without_keeps(feed, authority) {
             FeedStatus::Void(_) => return Counted::Nothing,
             FeedStatus::Open => return Counted::All(rank),
             FeedStatus::Pinned(pinned) => pinned,
@@ -299,7 +311,7 @@ impl Access {
     }
 }
 
-fn overrides(over: &[Hash], removal: &EntryId) -> bool {
+pub(super) fn overrides(over: &[Hash], removal: &EntryId) -> bool {
     over.binary_search(&removal.hash).is_ok()
 }
 

@@ -3,7 +3,11 @@
 use aether_core::{Domain, Hash, PublicKey};
 
 use super::Access;
-use crate::log::proto::{entry::AccessOp, id::EntryId, space::Role};
+use crate::log::proto::{
+    entry::{AccessOp, Authority},
+    id::{EntryId, FeedId},
+    space::Role,
+};
 
 const REMOVALS: Domain = Domain::new("aether 2027-01 removals v1");
 
@@ -11,6 +15,25 @@ impl Access {
     /// Returns the last entry of each effective removal of a member, overridden or not.
     pub(crate) fn removals_of(&self, member: PublicKey) -> impl Iterator<Item = EntryId> {
         self.removals(member, Role::Reader)
+    }
+
+    /// Returns the effective removals, pending or not, that apply to a feed or to the admin who
+    /// signed its grant.
+    pub(crate) fn removals_against(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+    ) -> impl Iterator<Item = EntryId> {
+        let own =
+            self.removals_of(feed.author).filter(move |id| self.is_about(*id, feed, authority));
+        let admin = match authority {
+            Authority::Grant(grant) if self.rank(feed, authority).is_err() => {
+                Some(grant.feed.author)
+            }
+            _ => None,
+        };
+        let of_admin = admin.and_then(|admin| self.removals(admin, Role::Admin).last());
+        own.chain(of_admin)
     }
 
     /// Returns a hash of all effective removals.

@@ -13,10 +13,12 @@ use crate::log::proto::{
 /// it.
 ///
 /// Each removal lists the last entries (tips) that it preserves. An entry is stored if *any*
-/// removal lists it or one of its descendants. It takes effect only if *every* removal does.
+/// removal lists it or one of its descendants. It takes effect only if *every* removal does. The
+/// chains that keeps name are stored too, and their content takes effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pinned {
     removals: Vec<RemovalPins>,
+    kept: BTreeSet<Tip>,
 }
 
 /// The last entries that one removal preserves in a feed.
@@ -30,10 +32,25 @@ pub struct RemovalPins {
 
 impl Pinned {
     pub(super) const fn new(removals: Vec<RemovalPins>) -> Self {
-        Self { removals }
+        Self { removals, kept: BTreeSet::new() }
     }
 
-    /// Returns the entries that each removal preserves, ordered by removal id.
+    pub(super) fn keeping(self, kept: BTreeSet<Tip>) -> Self {
+        Self { kept, ..self }
+    }
+
+    /// Returns the last entries of the stored chains that keeps name, in ascending order.
+    pub fn kept(&self) -> impl Iterator<Item = Tip> {
+        self.kept.iter().copied()
+    }
+
+    /// Returns the last entries that any removal preserves.
+    pub(crate) fn pins(&self) -> impl Iterator<Item = Tip> {
+        self.removals.iter().flat_map(|left| &left.tips).copied()
+    }
+
+    /// Returns the entries that each removal preserves, ordered by removal id. The list is empty
+    /// for a feed that would be void without keeps.
     pub fn removals(&self) -> &[RemovalPins] {
         &self.removals
     }
@@ -41,14 +58,14 @@ impl Pinned {
     /// Returns the last entry of every preserved chain, in ascending order, for
     /// [`Feed::pin`](crate::proto::feed::Feed::pin).
     pub fn tips(&self) -> Vec<Tip> {
-        let tips: BTreeSet<Tip> =
-            self.removals.iter().flat_map(|left| &left.tips).copied().collect();
+        let tips: BTreeSet<Tip> = self.pins().chain(self.kept()).collect();
         tips.into_iter().collect()
     }
 
     /// Returns the latest entries that every removal preserves, in ascending order. None is an
-    /// ancestor of another. Exactly these entries and their ancestors take effect, so the result is
-    /// empty if none does. `kept` holds the feed's stored entries.
+    /// ancestor of another. Exactly these entries and their ancestors take effect, apart from
+    /// [kept](Self::kept) content, so the result is empty if none does. `kept` holds the feed's
+    /// stored entries.
     ///
     /// Costs one lookup per sequence number and chain. The walk starts at the highest preserved
     /// entry and stops once all remaining entries take effect, or at number 1 if some chain has no

@@ -118,7 +118,7 @@ impl Access {
             self.ops.contains_key(removal)
                 || is_excused(removal)
                 || matches!(
-                    self.standing(removal.feed, *authority),
+                    self.standing_without_keeps(removal.feed, *authority),
                     FeedStatus::Pinned(_) | FeedStatus::Void(Void::Removed { .. })
                 )
         })

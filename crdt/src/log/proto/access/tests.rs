@@ -4,6 +4,7 @@
 mod authoring;
 mod bounds;
 mod incarnations;
+mod keeps;
 mod laws;
 mod replica;
 mod rules;
@@ -18,7 +19,7 @@ use rand_chacha::ChaCha12Rng;
 use self::{replica::Replica, spec::Spec, world::World};
 use super::*;
 use crate::log::proto::{
-    entry::{Draft, FeedPin, Place, Run},
+    entry::{Draft, FeedPin, KeptTip, Place, Run},
     feed::Node,
     time::Wall,
 };

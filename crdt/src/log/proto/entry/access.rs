@@ -5,6 +5,7 @@ use aether_core::{
     wire::{Reader, WireError, Writer},
 };
 
+use super::body::{Authority, read_authority, write_authority};
 use crate::log::proto::{
     id::{EntryId, FeedId},
     space::Role,
@@ -15,6 +16,9 @@ pub const MAX_OVER: usize = 16;
 
 /// Maximum number of pins in one removal. A larger removal continues in the next entry.
 pub const MAX_PINS: usize = 128;
+
+/// Maximum number of tips in one keep.
+pub const MAX_KEPT: usize = 8;
 
 /// Maximum number of runs in one discard. A larger discard continues in the next entry.
 pub const MAX_RUNS: usize = 384;
@@ -44,6 +48,27 @@ impl FeedPin {
     pub const fn entry(&self, member: PublicKey) -> EntryId {
         let feed = FeedId { author: member, incarnation: self.incarnation };
         EntryId { feed, number: self.number, hash: self.hash }
+    }
+}
+
+/// The last entry that a [keep](AccessOp::Keep) covers on one branch of a feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeptTip {
+    /// The entry.
+    pub entry: EntryId,
+    /// The authority that the branch's first header states.
+    pub authority: Authority,
+}
+
+impl KeptTip {
+    /// Writes the entry's id (80) and the authority (80).
+    pub(crate) fn write(&self, writer: &mut Writer) {
+        self.entry.write(writer);
+        write_authority(writer, self.authority);
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self { entry: EntryId::read(reader)?, authority: read_authority(reader)? })
     }
 }
 
@@ -95,6 +120,12 @@ impl Run {
 /// | 0 or 32 | the person's public key, if there is one |
 ///
 /// A bar is the kind, 5, and the member's public key.
+///
+/// | bytes | a keep |
+/// |---|---|
+/// | 1 | kind, 6 |
+/// | 1 | number of tips, 1 to 8 |
+/// | 160 each | tips: the entry's id and its feed's authority; strictly ascending |
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AccessOp {
@@ -143,6 +174,12 @@ pub enum AccessOp {
         /// The device.
         member: PublicKey,
     },
+    /// Lets the content of other feeds count up to these tips, whatever removals say. Any writer
+    /// may sign it, as the first entry of a feed, without a payload or citations.
+    Keep {
+        /// The tips, strictly ascending.
+        tips: Vec<KeptTip>,
+    },
 }
 
 impl AccessOp {
@@ -165,6 +202,10 @@ impl AccessOp {
                 }
             }
             Self::Bar { member } => drop(writer.u8(5).array(member.as_bytes())),
+            Self::Keep { tips } => {
+                writer.u8(6).u8(count(tips.len()));
+                tips.iter().for_each(|tip| tip.write(&mut writer));
+            }
             Self::Remove { member, pins, more } => {
                 writer.u8(2).array(member.as_bytes()).u8((*more).into()).u8(count(pins.len()));
                 for pin in pins {
@@ -221,6 +262,10 @@ impl AccessOp {
                 Self::Admit { member, role, person, over }
             }
             5 => Self::Bar { member: PublicKey::from_bytes(reader.array()?) },
+            6 => {
+                let tips = (0..reader.u8()?).map(|_| KeptTip::read(&mut reader));
+                Self::Keep { tips: tips.collect::<Result<_, _>>()? }
+            }
             kind => return Err(AccessError::Kind { kind }),
         };
         reader.end()?;
@@ -237,6 +282,15 @@ impl AccessOp {
                 ascending(over)
             }
             Self::Bar { .. } => Ok(()),
+            Self::Keep { tips } => {
+                if tips.is_empty() || tips.len() > MAX_KEPT {
+                    return Err(AccessError::TooMany);
+                }
+                if tips.iter().any(|tip| tip.entry.number == 0) {
+                    return Err(AccessError::Number);
+                }
+                ascending(tips)
+            }
             Self::Remove { pins, .. } => {
                 if pins.len() > MAX_PINS {
                     return Err(AccessError::TooMany);
@@ -303,7 +357,7 @@ pub enum AccessError {
     /// A list's length is out of bounds.
     #[error(
         "invalid list length: the limits are 16 overridden removals per grant, 128 pinned entries \
-         per removal and 1 to 384 ranges per discard"
+         per removal, 1 to 8 tips per keep and 1 to 384 ranges per discard"
     )]
     TooMany,
     /// A list is unsorted or has duplicates.

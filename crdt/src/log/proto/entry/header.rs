@@ -223,7 +223,14 @@ impl Header {
         if !owners && matches!(self.access(), Some(AccessOp::Discard { .. })) {
             return Err(SpaceRuleError::Discard);
         }
+        if self.is_keep() && !(bare && self.number() == 1) {
+            return Err(SpaceRuleError::Keep);
+        }
         Ok(())
+    }
+
+    pub(crate) fn is_keep(&self) -> bool {
+        matches!(self.access(), Some(AccessOp::Keep { .. }))
     }
 }
 
@@ -326,4 +333,7 @@ pub enum SpaceRuleError {
     /// A space that isn't private admits a keeper, or a person's device.
     #[error("only a private space has keepers and people: grant the node a role instead")]
     NotPrivate,
+    /// A keep isn't the first entry of its feed, or has a payload or a frontier.
+    #[error("a keep must be the first entry of its feed, without a payload or a frontier")]
+    Keep,
 }

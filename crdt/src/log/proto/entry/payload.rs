@@ -80,7 +80,7 @@ impl Collection {
     }
 
     /// Creates a collection from the id and kind in a payload or row.
-    pub(in crate::log) const fn from_parts(id: CollectionId, kind: Kind) -> Self {
+    pub(crate) const fn from_parts(id: CollectionId, kind: Kind) -> Self {
         Self { id, kind }
     }
 

@@ -28,6 +28,9 @@ pub(crate) enum Table {
     Traces = 29,
     Repairs = 30,
     ExpulsionProof = 31,
+    Trash = 32,
+    /// The second byte is a [`KeepingTable`].
+    Keeping = 33,
     Origins = 40,
     CheckedPosition = 41,
     RestoredOwner = 42,
@@ -67,10 +70,25 @@ pub(crate) enum PrivateTable {
     WaitingKeys = 8,
     UsedKeys = 9,
     LostRemovals = 10,
+    Cards = 11,
 }
 
 impl PrivateTable {
     pub(crate) const fn prefix(self) -> [u8; 2] {
         [Table::Private.byte(), self as u8]
+    }
+}
+
+/// The second byte of the rows that say whether a node signs keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum KeepingTable {
+    AwaitsFirstSync = 0,
+    OlderPeers = 1,
+}
+
+impl KeepingTable {
+    pub(crate) const fn prefix(self) -> [u8; 2] {
+        [Table::Keeping.byte(), self as u8]
     }
 }

@@ -244,7 +244,7 @@ impl<R: Rows> EntryStore<R> {
         for id in keys.into_iter().filter_map(|key| key.try_into().ok()) {
             let document = Collection::from_parts(id, Kind::Document);
             self.rows.delete(&layout::file(&document))?;
-            self.forget_revoked(&document)?;
+            self.spares_mut().forget(&document)?;
         }
         Ok(())
     }
@@ -260,7 +260,7 @@ impl<R: Rows> EntryStore<R> {
         }
         let is_reissued =
             self.catalog.holds_none_of(&feed) && !self.catalog.holds_none_of(&reissued);
-        Ok(self.own.contains(&feed.author) && (is_deleted || is_reissued))
+        Ok(is_deleted || (self.own.contains(&feed.author) && is_reissued))
     }
 
     /// Drops the discarded payloads of staged entries, and obsolete ones that no later one needs.
@@ -280,6 +280,7 @@ impl<R: Rows> EntryStore<R> {
                 self.stage(&bare)?;
             }
         }
+        self.trash.touch_all();
         Ok(())
     }
 

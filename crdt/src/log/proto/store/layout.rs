@@ -11,15 +11,14 @@
 //! | 9 | collection (16 + 1) | nothing: the collection has to be rebuilt |
 //! | 10 | document (16), position (8) | local feed (4), number (8), hash (32) of an entry that changes it |
 //! | 11 | document (16) | the document's file |
-//! | 12 | local feed (4), number (8), hash (32) | nothing: the entry has an access operation |
+//! | 12 | local feed (4), number (8), hash (32) | the entry has an access operation: nothing, or 1 if only keeps retain it |
 //! | 13 | the same | nothing: the entry is retained but doesn't count |
 //! | 14 | feed (40) | the first header of a feed with no retained entries |
-//! | 15 | feed (40), number (8), hash (32) | a staged entry: length of its header (4), header, payload |
+//! | 15 | feed (40), number (8), hash (32) | a staged or trashed entry: length of its header (4), header, payload |
 //! | 17 | feed (40) | the feed's discards: see [`discarded_value`] |
 //! | 25 | hash of an entry (32) | a spare entry: length of its header (2), header, payload |
 //! | 26 | document (16), hash of a change (32) | the key of the spare entry with that change |
 //! | 27 | document: id (16), kind (1) | nothing: the document may need a spare that has no copy |
-//! | 28 | feed (40), number (8), hash (32) | a shelved entry, in the form of a staged one |
 //!
 //! Integers are big endian. Payloads are split into pages of 4,096 bytes, the last possibly
 //! shorter, so that a value can be read without the whole payload. [`Table`] has all first bytes,
@@ -227,7 +226,7 @@ pub(super) fn staged(id: &EntryId) -> Vec<u8> {
     writer.finish()
 }
 
-/// Decodes the entry id of a [`staged`] or [`shelved`] row.
+/// Decodes the entry id of a [`staged`] row.
 pub(super) fn read_staged(row: &[u8]) -> EntryId {
     let mut reader = Reader::new(row.get(1..).unwrap_or_default());
     EntryId::read(&mut reader).expect("rows written by this store are well-formed")
@@ -274,16 +273,6 @@ fn try_read_discarded(row: &[u8], value: &[u8]) -> Result<(FeedId, Discarded), W
     }
     reader.end()?;
     Ok((feed, Discarded { runs, is_due }))
-}
-
-/// The key of a shelved entry.
-pub(super) fn shelved(id: &EntryId) -> Vec<u8> {
-    [&Table::Shelved.prefix(), &staged(id)[1..]].concat()
-}
-
-/// The key prefix of a feed's [`shelved`] rows.
-pub(super) fn shelved_of(feed: &FeedId) -> Vec<u8> {
-    [&Table::Shelved.prefix(), &staged_of(feed)[1..]].concat()
 }
 
 /// The key of a spare entry.

@@ -166,9 +166,9 @@ impl<R: Rows> EntryStore<R> {
         &self.locked
     }
 
-    /// Returns the bytes of a private space's retained entries.
+    /// Returns the bytes of a private space's retained and trashed entries.
     pub(crate) const fn size(&self) -> u64 {
-        self.size
+        self.size + self.trash.bytes()
     }
 
     pub(super) fn resize(&mut self, added: usize, removed: usize) -> Result<(), R::Error> {

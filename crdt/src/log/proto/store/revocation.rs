@@ -10,11 +10,13 @@
 //!
 //! If a pinned chain isn't retained, its entries are *staged* as they arrive, from the pinned entry
 //! back to its ancestors. The removal gives the pinned entry's hash, and each entry gives its
-//! parent's, so a peer can only stage entries of that chain. Dropped local entries are staged too,
-//! permanently. The member who removed their author may be removed in turn, which makes them valid
-//! again, and by then no other replica may have a copy.
+//! parent's, so a peer can only stage entries of that chain. Dropped entries are staged too, as the
+//! [trash](super::trash).
 
-use std::{collections::BTreeSet, mem};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use aether_core::{
     Hash,
@@ -31,31 +33,14 @@ use crate::log::proto::{
     rows::{Rows, Table, scan_prefix},
 };
 
-/// Maximum size of the entries revoked at once that are remembered whole. Tests use a lower limit.
-const MAX_REVOKED_BYTES: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+/// The value of an operation's row if only keeps retain its entry.
+const DORMANT: [u8; 1] = [1];
 
-/// The entries that access control has just revoked.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Revoked {
-    pub(crate) feeds: BTreeSet<FeedId>,
-    pub(crate) entries: Vec<Entry>,
-    /// The feeds with entries that didn't fit in `entries`.
-    pub(crate) cut: BTreeSet<FeedId>,
-    bytes: usize,
-}
+/// The entries that access control has just revoked, by feed.
+pub(crate) type Revoked = BTreeMap<FeedId, Vec<EntryId>>;
 
-impl Revoked {
-    fn add(&mut self, entry: &Entry) {
-        self.feeds.insert(entry.header().feed());
-        let bytes = entry.header().encode().len() + entry.payload().as_bytes().len();
-        self.bytes = self.bytes.saturating_add(bytes);
-        if self.bytes <= MAX_REVOKED_BYTES {
-            self.entries.push(entry.clone());
-        } else {
-            self.cut.insert(entry.header().feed());
-        }
-    }
-}
+/// The entries that have become dormant, and the headers that no longer are.
+type Marked = (Vec<EntryId>, Vec<Checked<Header>>);
 
 /// The progress of staging a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +58,11 @@ pub enum Staged {
 
 impl<R: Rows> EntryStore<R> {
     /// Returns the headers with access operations, parents before children within each feed.
+    /// Leaves out those that only keeps retain.
     pub fn operations(&self) -> impl Iterator<Item = Result<Checked<Header>, R::Error>> {
         let table = Table::AccessOperations;
         let rows = self.rows.scan(&table.prefix(), Some(&table.end()));
-        rows.map(|row| {
+        rows.filter(|row| !matches!(row, Ok((_, value)) if *value == DORMANT)).map(|row| {
             let (local, tip) = layout::read_entry(&row?.0);
             let value = self.rows.get(&layout::header(local, tip))?;
             let value = value.expect("an indexed access operation has a stored header");
@@ -131,6 +117,16 @@ impl<R: Rows> EntryStore<R> {
         Ok(gone)
     }
 
+    /// Makes the record of an unknown feed, which has no entries yet.
+    pub(crate) fn begin_feed(
+        &mut self,
+        feed: FeedId,
+        authority: Authority,
+    ) -> Result<(), R::Error> {
+        let local = self.register_feed(feed, authority);
+        self.write_feed(local)
+    }
+
     /// Sets a new authority for a feed with no retained entries.
     pub fn write_by(&mut self, feed: &FeedId, authority: Authority) -> Result<(), R::Error> {
         let Some(local) = self.local(feed) else { return Ok(()) };
@@ -163,17 +159,72 @@ impl<R: Rows> EntryStore<R> {
             kept.remove(node.tip());
         }
         let gone = self.drop_all(local, evicted.iter().map(|node| node.tip()))?;
-        let counted = match pinned.removals() {
-            [_] => Ok(pinned.tips()),
-            _ => pinned.counted(&kept),
-        };
-        let counted =
-            counted.expect("a removal takes effect only after its pinned entries are stored");
-        let uncounted = off_chain(&counted, &kept);
+        let uncounted = off_chain(&counted_tips(pinned, &kept), &kept);
         self.set_uncounted(local, &uncounted)?;
         self.recount(local)?;
         self.write_feed(local)?;
         Ok((gone, is_forked_anew))
+    }
+
+    /// Returns the last entries with payloads that count now and wouldn't under these pins, or in a
+    /// void feed. Entries after the position `last` are left out. Reads all of the feed's headers.
+    pub(crate) fn revocable_tips(
+        &self,
+        feed: &FeedId,
+        pinned: Option<&Pinned>,
+        last: Position,
+    ) -> Result<Vec<EntryId>, R::Error> {
+        let Some(local) = self.local(feed) else { return Ok(Vec::new()) };
+        let kept = self.nodes(local, 0, u64::MAX)?;
+        let staying = pinned.map(|pinned| counted_tips(pinned, &kept)).unwrap_or_default();
+        let leaving: Vec<Node> = off_chain(&staying, &kept).iter().collect();
+        let mut covered = BTreeSet::new();
+        let mut tips = Vec::new();
+        for node in leaving.into_iter().rev() {
+            let id = EntryId { feed: *feed, number: node.number, hash: node.hash };
+            if !covered.remove(&node.hash) {
+                let is_wanted = self.position(&id)?.is_some_and(|at| at <= last)
+                    && self.has_effect(local, node.tip())?
+                    && self.header(&id)?.is_some_and(|header| !header.content().is_empty());
+                if !is_wanted {
+                    continue;
+                }
+                tips.push(id);
+            }
+            covered.insert(node.parent);
+        }
+        Ok(tips)
+    }
+
+    /// Marks the access operations that only keeps retain in a pinned feed, and no others. Returns
+    /// the entries that got the mark, and the headers that lost it.
+    pub(crate) fn mark_dormant(
+        &mut self,
+        feed: &FeedId,
+        pinned: Option<&Pinned>,
+    ) -> Result<Marked, R::Error> {
+        let (mut dormant, mut woken) = (Vec::new(), Vec::new());
+        let Some(local) = self.local(feed) else { return Ok((dormant, woken)) };
+        let rows = scan_prefix(&self.rows, &layout::operations_of(local));
+        let rows = rows.collect::<Result<Vec<_>, _>>()?;
+        let only_kept = match pinned.filter(|pinned| pinned.kept().next().is_some()) {
+            Some(pinned) if !rows.is_empty() => {
+                off_chain(&Vec::from_iter(pinned.pins()), &self.nodes(local, 0, u64::MAX)?)
+            }
+            _ => Nodes::default(),
+        };
+        for (row, value) in rows {
+            let (_, tip) = layout::read_entry(&row);
+            let id = EntryId { feed: *feed, number: tip.number, hash: tip.hash };
+            if only_kept.get(tip).is_some() && value != DORMANT {
+                self.rows.put(row, DORMANT.to_vec())?;
+                dormant.push(id);
+            } else if only_kept.get(tip).is_none() && value == DORMANT {
+                self.rows.put(row, Vec::new())?;
+                woken.extend(self.header(&id)?);
+            }
+        }
+        Ok((dormant, woken))
     }
 
     /// Stores the first header of a feed that is about to lose all its entries.
@@ -211,11 +262,10 @@ impl<R: Rows> EntryStore<R> {
         tips: impl Iterator<Item = Tip>,
     ) -> Result<Vec<EntryId>, R::Error> {
         let mut gone = Vec::new();
-        let is_own = self.own.contains(&self.at(local).id.author);
         let mut searched = BTreeSet::new();
         for tip in tips {
-            if let Some(entry) = self.revoke(local, tip, &mut searched)?.filter(|_| is_own) {
-                self.stage(&entry)?;
+            if let Some(entry) = self.revoke(local, tip, &mut searched)? {
+                self.put_in_trash(&entry, self.at(local).authority)?;
             }
             gone.extend(self.drop_entry(local, tip, true)?);
             self.rows.delete(&layout::uncounted(local, tip))?;
@@ -234,7 +284,7 @@ impl<R: Rows> EntryStore<R> {
         let Some(entry) = self.entry(local, tip)? else { return Ok(None) };
         self.spares_mut().keep(&entry, searched)?;
         self.traces_mut().trace(&entry)?;
-        self.revoked.add(&entry);
+        self.revoked.entry(entry.header().feed()).or_default().push(entry.header().id());
         Ok(Some(entry))
     }
 
@@ -305,6 +355,11 @@ impl<R: Rows> EntryStore<R> {
         keyring::opened(&self.rows, unpack(&value)).map(Some)
     }
 
+    pub(crate) fn retained_or_staged(&self, id: &EntryId) -> Result<Option<Entry>, R::Error> {
+        let retained = self.local(&id.feed).map(|local| self.entry(local, tip(id))).transpose()?;
+        retained.flatten().map_or_else(|| self.staged(id), |entry| Ok(Some(entry)))
+    }
+
     /// Returns how much of the chain that ends at a pinned entry is staged. Reads the staged
     /// entries.
     pub fn staged_to(&self, pin: EntryId) -> Result<Staged, R::Error> {
@@ -332,6 +387,9 @@ impl<R: Rows> EntryStore<R> {
     ) -> Result<Vec<Checked<Header>>, R::Error> {
         let (mut chain, mut at) = (Vec::new(), Some(*pin));
         while let Some(id) = at {
+            if self.position(&id)?.is_some() {
+                break;
+            }
             let Some(entry) = self.staged(&id)? else { break };
             at = entry.header().parent();
             chain.push(id);
@@ -343,7 +401,7 @@ impl<R: Rows> EntryStore<R> {
             let entry = self.stripped(&entry).unwrap_or(entry);
             self.put(local, &entry)?;
             self.make_all_stale(&entry, self.last)?;
-            self.rows.delete(&layout::staged(&id))?;
+            self.forget_staged(&id)?;
             if entry.header().access().is_some() {
                 operations.push(entry.header().clone());
             }
@@ -362,12 +420,13 @@ impl<R: Rows> EntryStore<R> {
 
     /// Unstages an entry that is now retained.
     pub fn forget_staged(&mut self, id: &EntryId) -> Result<(), R::Error> {
+        self.trash.touch(id.feed);
         self.rows.delete(&layout::staged(id))
     }
 
-    /// Drops all staged entries of a feed, unless it is a local feed.
+    /// Drops all staged entries of a feed, unless it is a local feed or has some in the trash.
     pub fn unstage(&mut self, feed: &FeedId) -> Result<(), R::Error> {
-        if self.own.contains(&feed.author) {
+        if self.own.contains(&feed.author) || self.trash.has(feed) {
             return Ok(());
         }
         let rows = scan_prefix(&self.rows, &layout::staged_of(feed));
@@ -396,6 +455,18 @@ pub(super) fn unpack(value: &[u8]) -> Entry {
     let payload =
         Payload::decode(payload.to_vec()).expect("rows written by this store are well-formed");
     Entry::new(header, payload).expect("rows written by this store are well-formed")
+}
+
+/// Returns the last entries whose content counts in a pinned feed with these entries.
+fn counted_tips(pinned: &Pinned, all: &Nodes) -> Vec<Tip> {
+    let by_removals = match pinned.removals() {
+        [] | [_] => Ok(pinned.pins().collect()),
+        _ => pinned.counted(all),
+    };
+    let mut tips =
+        by_removals.expect("a removal takes effect only after its pinned entries are stored");
+    tips.extend(pinned.kept());
+    tips
 }
 
 /// Returns the retained entries that are neither one of these tips nor an ancestor of one.

@@ -42,8 +42,7 @@ pub enum Salvaged {
     },
     /// The first header of a feed with no retained entries.
     Credential(Record),
-    /// A staged entry: part of an incomplete pinned chain, or a local entry that access control
-    /// dropped.
+    /// A staged entry: part of an incomplete pinned chain, or an entry in the trash.
     Staged {
         /// The entry's feed.
         feed: FeedId,

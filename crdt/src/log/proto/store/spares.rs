@@ -130,12 +130,6 @@ impl<R: Rows> EntryStore<R> {
         self.traces.forget_offered();
         self.spares.forget_offered();
     }
-
-    /// Deletes the spares and shelved entries of a deleted document.
-    pub(super) fn forget_revoked(&mut self, document: &Collection) -> Result<(), R::Error> {
-        self.spares_mut().forget(document)?;
-        self.shelf().forget(document)
-    }
 }
 
 impl<R: Rows> SparesMut<'_, R> {
@@ -180,7 +174,7 @@ impl<R: Rows> SparesMut<'_, R> {
     }
 
     /// Deletes the spares of a deleted document.
-    fn forget(&mut self, document: &Collection) -> Result<(), R::Error> {
+    pub(super) fn forget(&mut self, document: &Collection) -> Result<(), R::Error> {
         let rows = scan_prefix(self.rows, &layout::spare_changes(document));
         for (change, spare) in rows.collect::<Result<Vec<_>, _>>()? {
             self.rows.delete(&change)?;

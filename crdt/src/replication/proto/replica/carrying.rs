@@ -1,4 +1,5 @@
-//! Upholding the remaining members' edits when access control revokes entries.
+//! Upholding the remaining members' edits when access control revokes entries that no
+//! [keep](super::keeping) covers, as beside a member of an earlier release.
 //!
 //! A replica does so by writing entries, so the state stays a function of the entries. It writes
 //! them within the input that revokes, so that neither a reader nor a crash finds the edits gone.
@@ -9,21 +10,19 @@
 //! - It [removes again](overwriting) the map values that were overwritten by way of revoked
 //!   operations, or likewise sends those to its peers.
 //! - It [reissues](super::reissuing) its own entries if they were revoked with its grant.
-//! - It [shelves](shelving) other authors' entries if their removal can lapse.
 //!
 //! Several replicas may do the same repair, which has the effect of one.
 
 mod early;
 mod expelling;
 mod overwriting;
-mod shelving;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use aether_core::{Hash, Time};
 
 use super::{
-    Warning, clock::WallClock, reissuing::reissue, restating::Withdrawals, signers::Signers,
+    clock::WallClock, reissuing::reissue, restating::Withdrawals, signers::Signers,
     space_log::SpaceLog, writer::Writer,
 };
 use crate::log::proto::{
@@ -56,32 +55,27 @@ pub(super) struct Carrying {
     removals: expelling::RepeatedRemovals,
 }
 
-/// What others have to learn of a round of repairs.
-pub(super) struct Carried {
-    /// Whether peers are to be sent spares, for a repair that this node can't write.
-    pub(super) has_spares: bool,
-    pub(super) warning: Option<Warning>,
-}
-
 impl Carrying {
-    /// Makes the repairs that an input calls for.
+    /// Makes the repairs that an input calls for. Returns whether peers are to be sent spares, for
+    /// a repair that this node can't write.
     pub(super) fn carry<B: Base>(
         &mut self,
         writer: &mut Writer<'_, B>,
         withdrawals: &mut Withdrawals,
         clock: &WallClock,
-    ) -> Result<Carried, B::Error> {
+        signs_keeps: bool,
+    ) -> Result<bool, B::Error> {
         let now = writer.now;
         self.early.copy(writer)?;
         self.removals.repeat_postdated(writer, clock)?;
         expelling::repeat_evicted(writer)?;
         let revoked = writer.store_mut().take_revoked();
-        let warning = shelving::keep_revoked(writer, &revoked)?;
+        overwriting::keep_proofs(writer, &revoked)?;
         // An author can evict its own open feeds at will, which mustn't cost a search each time.
-        let is_removal = revoked.feeds.iter().any(|feed| !writer.log.is_open(feed));
+        let is_removal = revoked.keys().any(|feed| !writer.log.is_open(feed));
         let is_access_changed = is_removal || self.access_ops != writer.access().len();
         if is_access_changed {
-            self.on_access_changed(writer)?;
+            self.on_access_changed(writer, signs_keeps)?;
         }
         let ends_offers = !writer.store().spares().has_room_for_offers()
             || self.offers_expire.is_some_and(|at| at <= now);
@@ -98,13 +92,16 @@ impl Carrying {
             writer.store_mut().forget_offered();
             self.offers_expire = None;
         }
-        Ok(Carried { has_spares, warning })
+        Ok(has_spares)
     }
 
-    fn on_access_changed<B: Base>(&mut self, writer: &mut Writer<'_, B>) -> Result<(), B::Error> {
-        shelving::review_shelf(writer)?;
+    fn on_access_changed<B: Base>(
+        &mut self,
+        writer: &mut Writer<'_, B>,
+        signs_keeps: bool,
+    ) -> Result<(), B::Error> {
         self.access_ops = writer.access().len();
-        reissue(writer)?;
+        reissue(writer, signs_keeps)?;
         let store = writer.store_mut();
         if store.traces().lacks_repairs() {
             store.traces_mut().request_search()?;

@@ -21,6 +21,8 @@ pub struct Delivery {
     /// The keepers of this node's person, of which one must be among the holders. A recovery has
     /// only what they have, and removing this device then voids the rest.
     keepers: BTreeSet<PublicKey>,
+    /// Whether this node may still have to write keys that members lack.
+    awaits_keys: bool,
 }
 
 /// Why waiting for other nodes to hold this node's writes has failed.
@@ -63,6 +65,7 @@ impl Delivery {
         log: &SpaceLog<B>,
         signers: &Signers,
         synced: &Synced,
+        awaits_keys: bool,
     ) -> Result<Self, SyncError> {
         let me = signers.me();
         let latest = log.store().catalog().feeds().iter().rfind(|known| known.id().author == me);
@@ -76,7 +79,35 @@ impl Delivery {
             Some(_) => due_tops(wall, log, synced, &tops).map_err(|_| SyncError::Unwritten)?,
             None => BTreeMap::new(),
         };
-        Ok(Self { tops, due, holders: BTreeSet::new(), keepers: log.access().keepers_of(&me) })
+        Ok(Self {
+            tops,
+            due,
+            holders: BTreeSet::new(),
+            keepers: log.access().keepers_of(&me),
+            awaits_keys,
+        })
+    }
+
+    /// Takes in the key records that this node had to write, once it has. Returns whether it has.
+    pub(super) fn include_keys<B: Base>(
+        &mut self,
+        is_sharing: bool,
+        log: &SpaceLog<B>,
+        signers: &Signers,
+    ) -> bool {
+        if self.awaits_keys && !is_sharing {
+            self.awaits_keys = false;
+            let own = signers.feed().and_then(|feed| log.store().known(&feed));
+            self.tops.extend(own.and_then(|own| Some((own.id(), own.feed().tips().pop()?.number))));
+        }
+        !self.awaits_keys
+    }
+
+    /// Stops waiting for the keepers that are no longer among these.
+    pub(super) fn retain_keepers(&mut self, current: impl FnOnce() -> BTreeSet<PublicKey>) {
+        if !self.keepers.is_empty() {
+            self.keepers = &self.keepers & &current();
+        }
     }
 
     /// Whether some peer with a session hasn't confirmed the writes.
@@ -110,7 +141,6 @@ impl Delivery {
                 return Err(SyncError::Postdated);
             }
         }
-        self.keepers.retain(|keeper| log.access().is_keeper(keeper));
         let is_kept = self.keepers.is_empty() || !self.keepers.is_disjoint(&self.holders);
         Ok(self.tops.is_empty() || nodes == 0 || (self.holders.len() >= nodes && is_kept))
     }

@@ -111,6 +111,14 @@ impl Encryption {
         }
     }
 
+    /// Ends the delay of a pass over the keys. Returns whether one is due.
+    pub(super) fn hurry(&mut self, now: Time) -> bool {
+        if let Some((at, _)) = &mut self.pass {
+            *at = now.min(*at);
+        }
+        self.due().is_some()
+    }
+
     /// Returns when a pass is to be scheduled or continued.
     pub(super) fn due(&self) -> Option<Time> {
         let unscheduled = (self.is_private && self.needs_pass).then_some(Time::ZERO);

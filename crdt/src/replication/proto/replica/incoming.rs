@@ -46,6 +46,10 @@ impl<B: Base> Replica<B> {
             Some(Message::Hello { version, asks, digest, .. }) => {
                 let theirs = Hash::from_bytes(digest.into());
                 session.on_hello(&mut cx, version, asks, theirs)?;
+                let (wall, reads_keeps) = (cx.wall, session.reads_keeps());
+                self.keeping
+                    .on_hello(&mut self.log, wall, from, reads_keeps)
+                    .map_err(IngestError::Rows)?;
                 self.sessions.review_sources();
                 if self.synced.digest() == theirs {
                     self.on_equal(now, from).map_err(IngestError::Rows)?;
@@ -89,7 +93,7 @@ impl<B: Base> Replica<B> {
     pub(super) fn on_caught_up(&mut self, now: Time) {
         self.doubt.set(false);
         self.log.on_caught_up(now);
-        let (writer, repairs) = self.writer_with_repairs(now);
+        let (writer, repairs, _) = self.writer_with_repairs(now);
         repairs.rescues.schedule(&writer);
     }
 
@@ -158,6 +162,7 @@ impl<B: Base> Replica<B> {
     fn offer(&mut self, now: Time, header: &[u8], payload: Vec<u8>) -> Handled<B, Intake> {
         let intake = self.log.offer(now, self.clock.at(now), self.quota(), header, payload)?;
         self.writer(now).follow_log();
+        self.keep_accepted(now).map_err(IngestError::Rows)?;
         match intake {
             Intake::Accepted(id, placed) if placed.is_kept() => {
                 self.log.announce();
@@ -208,11 +213,17 @@ impl<B: Base> Replica<B> {
         match record {
             Record::Entry { header, payload } => {
                 self.repairs.carrying.hold_if_revoked(now, &mut self.log, &header, &payload);
+                let may_be_revoked = self.keeping.is_enabled() && !self.log.access().is_empty();
+                let spare = if may_be_revoked { payload.clone() } else { Vec::new() };
                 Ok(match self.offer(now, &header, payload)? {
                     Intake::Accepted(_, placed) if placed.is_kept() => Some(true),
                     // The entry is retained once its chain is complete.
                     Intake::Staged => Some(true),
                     Intake::Known(_) => Some(false),
+                    Intake::Rejected if may_be_revoked => {
+                        let is_new = self.log.trash_revoked(&header, spare);
+                        self.keep_accepted(now).and(is_new).map_err(IngestError::Rows)?
+                    }
                     Intake::Accepted(..) | Intake::Rejected | Intake::Early(_) => None,
                 })
             }

@@ -6,10 +6,15 @@
 //! revoked feed anew, with the original times, as the feed with the next incarnation number. The
 //! existence of that feed records that the work is done. Its bytes depend only on the revoked
 //! entries and the grant, so a restored backup that writes it once more doesn't fork it.
+//!
+//! That is for spaces with a member of an earlier release. In others, the node signs a keep.
 
-use super::{space_log::SpaceLog, writer::Writer};
+use super::{
+    space_log::SpaceLog,
+    writer::{Writer, unless_refused},
+};
 use crate::log::proto::{
-    access::{FeedStatus, Void},
+    access::Void,
     change::copy,
     entry::{AccessOp, Authority, Entry, Kind},
     id::{Dot, FeedId, Position},
@@ -18,16 +23,26 @@ use crate::log::proto::{
 };
 
 /// Reissues each local feed whose grant was revoked, if this node may.
-pub(super) fn reissue<B: Base>(writer: &mut Writer<'_, B>) -> Result<(), B::Error> {
+pub(super) fn reissue<B: Base>(
+    writer: &mut Writer<'_, B>,
+    signs_keeps: bool,
+) -> Result<(), B::Error> {
     let has_lost_grant = |feed: &FeedId| {
-        writer.store().known(feed).is_some_and(|known| {
-            writer.access().standing(*feed, known.authority()) == FeedStatus::Void(Void::Grant)
-        })
+        let known = writer.store().known(feed);
+        known
+            .is_some_and(|known| writer.access().rank(*feed, known.authority()) == Err(Void::Grant))
     };
     let own = writer.store().catalog().of(&writer.signers.me());
     for old in own.filter(has_lost_grant).collect::<Vec<_>>() {
         let new = FeedId { incarnation: old.incarnation.wrapping_add(1), ..old };
         if writer.store().known(&new).is_some() || !is_in_good_standing(writer.log, new)? {
+            continue;
+        }
+        if signs_keeps || writer.access().kept_in(old).next().is_some() {
+            writer.store_mut().describe_trash()?;
+            let tips = writer.store().trash().chains().map(|chain| chain.tip);
+            let tips = tips.filter(|tip| tip.entry.feed == old && writer.log.is_restorable(tip));
+            unless_refused(writer.keep(tips.collect()))?;
             continue;
         }
         for id in writer.store().set_aside(&old)? {

@@ -7,6 +7,7 @@ mod progress;
 mod receiving;
 mod sending;
 mod spares;
+mod trash;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,6 +43,8 @@ use crate::{
 const VERSION: u8 = 2;
 /// The one in which a replica asks for the entries that it lacks.
 const ASKING_VERSION: u8 = 3;
+/// The one that has keeps, and reports of the trash.
+const KEEPING_VERSION: u8 = 4;
 
 /// Delay before a hello that announces changes. A random jitter of up to the same length is
 /// added. By then, most peers have received the entries from the author.
@@ -159,6 +162,7 @@ pub(super) struct Session {
     deferrals: u8,
     sending: SendState,
     spares: spares::SpareQueue,
+    trash: trash::TrashReports,
     progress: Progress,
     /// Whether the peer may read the space.
     may_read: bool,
@@ -213,6 +217,7 @@ impl Session {
             deferrals: 0,
             sending: SendState::default(),
             spares: spares::SpareQueue::default(),
+            trash: trash::TrashReports::default(),
             progress: Progress::default(),
             clock: None,
             next_clock_report: now,
@@ -245,8 +250,9 @@ impl Session {
         }
     }
 
-    /// Sets whether the peer may read the space.
-    pub(super) fn admit(&mut self, may_read: bool) {
+    /// Sets whether the peer may read the space. A lost device is denied before it is expelled, and
+    /// is told of both.
+    pub(super) fn admit(&mut self, may_read: bool, is_lost: bool) {
         if may_read && !self.may_read {
             // Send a hello immediately.
             self.due = Time::ZERO;
@@ -254,7 +260,7 @@ impl Session {
         if !may_read {
             self.sending.stop_all();
         }
-        self.progress.is_untold |= self.may_read && !may_read;
+        self.progress.is_untold |= (self.may_read || is_lost) && !may_read;
         self.may_read = may_read;
     }
 
@@ -494,6 +500,10 @@ impl Session {
         ours: &Row,
         theirs: Option<&Row>,
     ) -> Result<(), B::Error> {
+        if !self.reads_keeps() && cx.log.access().is_keep_feed(ours.feed()) {
+            // The peer would take it for a malformed entry, and end the session.
+            return Ok(());
+        }
         if cx.signers.feed() == Some(ours.feed()) {
             self.sending.own = None;
         }

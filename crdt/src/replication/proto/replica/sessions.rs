@@ -9,14 +9,14 @@ use aether_core::{PublicKey, Time};
 
 use super::{
     Warning,
-    commits::Durable,
+    commits::{Durable, Synced},
     outbox::Outbox,
     session::{Context, Session, SessionId},
     signers::Signers,
     sources::Sources,
     space_log::SpaceLog,
 };
-use crate::log::proto::{id::FeedId, rows::Base};
+use crate::log::proto::{id::FeedId, rows::Base, space::Role, store::TrashedChain};
 
 #[derive(Clone, Debug)]
 pub(super) struct Sessions {
@@ -26,16 +26,48 @@ pub(super) struct Sessions {
     started: u64,
     /// Set if this replica asks for the entries that it lacks.
     sources: Option<Sources>,
+    exchanges_keeps: bool,
 }
 
 impl Sessions {
     pub(super) const fn new(max: usize) -> Self {
-        Self { by_peer: BTreeMap::new(), max, started: 0, sources: None }
+        Self { by_peer: BTreeMap::new(), max, started: 0, sources: None, exchanges_keeps: false }
     }
 
     /// Makes the sessions that start from now on ask for entries.
     pub(super) fn ask_for_entries(&mut self, me: &PublicKey) {
         self.sources = Some(Sources::new(me));
+    }
+
+    /// Makes the sessions that start from now on state the version that has keeps.
+    pub(super) const fn exchange_keeps(&mut self) {
+        self.exchanges_keeps = true;
+    }
+
+    /// Reports the trash where that is due. Returns whether a peer that may write knows of it.
+    pub(super) fn report_trash<B: Base>(&mut self, log: &SpaceLog<B>, outbox: &mut Outbox) -> bool {
+        let trash = log.store().trash();
+        if !self.exchanges_keeps || (trash.version() == 0 && trash.bytes() == 0) {
+            return false;
+        }
+        let mut is_known = false;
+        for (peer, session) in &mut self.by_peer {
+            let is_told = session.report_trash(log, outbox);
+            is_known = is_known || (is_told && log.access().role_of(peer) >= Some(Role::Writer));
+        }
+        is_known
+    }
+
+    /// Returns the chains that members say they have in their trash.
+    pub(super) fn trashed(&self) -> impl Iterator<Item = (PublicKey, &TrashedChain)> {
+        let by_peer = self.by_peer.iter();
+        by_peer.flat_map(|(peer, session)| session.trashed().iter().map(|chain| (*peer, chain)))
+    }
+
+    /// Whether this replica has compared itself with a member, and has all that any has shown.
+    pub(super) fn is_caught_up(&self, synced: &Synced) -> bool {
+        let members = || self.iter().map(|session| session.status(synced)).filter(|of| of.may_read);
+        members().any(|of| of.comparisons > 0 && !of.is_denied) && members().all(|of| !of.is_ahead)
     }
 
     /// Has the peers whose announcements are wanted chosen anew.
@@ -93,7 +125,9 @@ impl Sessions {
         let mut problems = Vec::new();
         for (peer, session) in self.by_peer.iter().filter(|(_, session)| session.may_read()) {
             // Without a role, differences need no other explanation.
-            if has_role {
+            if self.exchanges_keeps && session.lacks_keeps() && log.access().has_keeps() {
+                problems.push(Warning::LacksKeeps { peer: *peer });
+            } else if has_role {
                 problems.extend(session.problem(signers, log.incarnations().has_late()));
             }
             if session.is_older() {
@@ -111,6 +145,9 @@ impl Sessions {
         self.started += 1;
         let asks = self.sources.is_some();
         let mut session = Session::new(cx.now, (peer, self.started), cx.log.may_read(&peer), asks);
+        if self.exchanges_keeps {
+            session.exchange_keeps();
+        }
         if opens {
             session.send_hello(cx);
         }
@@ -129,7 +166,7 @@ impl Sessions {
     /// Updates who may read.
     pub(super) fn admit<B: Base>(&mut self, log: &SpaceLog<B>) {
         for (peer, session) in &mut self.by_peer {
-            session.admit(log.may_read(peer));
+            session.admit(log.may_read(peer), log.is_lost(peer));
         }
         self.review_sources();
     }

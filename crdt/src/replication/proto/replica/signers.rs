@@ -50,6 +50,8 @@ pub(super) struct Signers {
     owner: Option<Signer>,
     /// The last entry that was signed with a [borrowed](Self::borrow) owner's key, and its time.
     borrowed: Option<(EntryId, Hybrid)>,
+    /// The last entry of the feed that has only this node's removals, and its time.
+    removals: Option<(EntryId, Hybrid)>,
     /// The latest timestamp that this node ever wrote.
     latest: Option<Hybrid>,
     /// The last entry of each feed that the current input has signed.
@@ -77,6 +79,7 @@ impl Signers {
             own: signer(keys.own),
             owner: keys.owner.filter(|key| log.genesis().is_owner(&key.public())).map(signer),
             borrowed: None,
+            removals: None,
             latest: None,
             signed: BTreeMap::new(),
             has_retired_own: false,
@@ -189,6 +192,17 @@ impl Signers {
                 signer.last = time;
             }
         }
+    }
+
+    /// Returns the feed that has only this node's removals, if it can go on.
+    pub(super) fn removals_feed<B: Base>(&self, wall: Wall, log: &SpaceLog<B>) -> Option<FeedId> {
+        let (last, time) = self.removals?;
+        (time.is_due(wall) && log.ends_with(&last) && log.is_open(&last.feed)).then_some(last.feed)
+    }
+
+    pub(super) fn on_removal_signed(&mut self, header: &Header) {
+        self.removals = Some((header.id(), header.time()));
+        self.latest = self.latest.max(Some(header.time()));
     }
 
     /// Retires the local feed, so that the next entry starts a new one.

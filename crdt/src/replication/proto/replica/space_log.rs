@@ -4,7 +4,9 @@
 //! The log knows neither peers nor this node's keys. What they must learn of a change, it reports
 //! as [`Event`]s and [`News`].
 
+mod cards;
 mod ingest;
+mod keeps;
 mod members;
 mod staging;
 mod upkeep;
@@ -69,12 +71,18 @@ pub(super) struct SpaceLog<B: Base> {
     incarnations: Incarnations,
     /// The pins last applied to the feeds of removed authors.
     pinned: BTreeMap<FeedId, Pinned>,
-    /// Entries that a removal pins, but that are still missing along with some of their ancestors.
+    /// Entries that a removal or a keep names, but that are still missing along with some of their ancestors.
     awaited: BTreeSet<EntryId>,
     /// The next entry expected for each of those chains.
     staging: BTreeMap<EntryId, ChainFetch>,
     /// Unverified first headers that peers sent for feeds that no replica retains.
     credentials: BTreeMap<FeedId, Header>,
+    /// If keeps may be signed: the feeds that access control is about to cut.
+    deferred: Option<BTreeSet<FeedId>>,
+    /// The last missing entry of each closed feed that was cited, with the feed that cited it.
+    cited_revoked: BTreeMap<FeedId, (EntryId, FeedId)>,
+    /// The devices that members have lost, each with its person.
+    lost: BTreeMap<PublicKey, PublicKey>,
     upkeep: Upkeep,
     events: Vec<Event>,
     has_new_readers: bool,
@@ -99,6 +107,9 @@ impl<B: Base> SpaceLog<B> {
             awaited: BTreeSet::new(),
             staging: BTreeMap::new(),
             credentials: BTreeMap::new(),
+            deferred: None,
+            cited_revoked: BTreeMap::new(),
+            lost: cards::read_lost(store.rows()).map_err(OpenError::Rows)?,
             upkeep: Upkeep::new(store.is_dropping()),
             events: Vec::new(),
             has_new_readers: false,
@@ -220,7 +231,11 @@ impl<B: Base> SpaceLog<B> {
         // An empty feed may start under any authority: peers may never have seen its old header.
         let known = self.store.known(&header.feed());
         let known = known.filter(|known| !known.feed().tips().is_empty());
-        match (known.map(|known| known.authority()), header.authority()) {
+        let known = known.map(|known| known.authority());
+        if let Some(kept) = self.kept_authority(header.feed(), [known, header.authority()]) {
+            return Some(kept);
+        }
+        match (known, header.authority()) {
             (Some(known), Some(stated)) if known != stated => {
                 self.access.authority_of(header.feed(), [known, stated]).or(Some(known))
             }
@@ -230,7 +245,8 @@ impl<B: Base> SpaceLog<B> {
 
     /// Whether a peer may read the space.
     pub(super) fn may_read(&self, peer: &PublicKey) -> bool {
-        !self.genesis.mode().restricts_reading() || self.access.role_of(peer).is_some()
+        let is_member = || self.access.role_of(peer).is_some() && !self.is_lost(peer);
+        !self.genesis.mode().restricts_reading() || is_member()
     }
 
     /// Returns the retained tips of all of a member's feeds.

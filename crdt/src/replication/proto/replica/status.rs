@@ -1,6 +1,6 @@
 //! What a replica tells its driver when asked. Each answer comes from the part that knows it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aether_core::{Hash, PublicKey, Time};
 
@@ -139,7 +139,9 @@ impl<B: Base> Replica<B> {
     /// The latest writes are void, or the base can't be read.
     pub fn track_delivery(&mut self, now: Time) -> Result<Delivery, SyncError> {
         self.check_deliverable()?;
-        let delivery = Delivery::new(self.clock.at(now), &self.log, &self.signers, &self.synced)?;
+        let awaits_keys = self.role.may_write(&self.log) && self.encryption.hurry(now);
+        let Self { log, signers, synced, .. } = self;
+        let delivery = Delivery::new(self.clock.at(now), log, signers, synced, awaits_keys)?;
         // Only the current feed is pushed. A comparison sends or confirms the others.
         if delivery.lacks_any_of(&self.sessions) {
             self.announce(now);
@@ -154,7 +156,20 @@ impl<B: Base> Replica<B> {
     /// The writes can't arrive any more.
     pub fn is_delivered(&self, delivery: &mut Delivery, nodes: usize) -> Result<bool, SyncError> {
         self.check_deliverable()?;
+        if !delivery.include_keys(self.encryption.due().is_some(), &self.log, &self.signers) {
+            return Ok(false);
+        }
+        delivery.retain_keepers(|| self.own_keepers());
         delivery.update(nodes, &self.log, &self.signers, &self.synced, &self.sessions)
+    }
+
+    /// Returns the keepers of this node's person. What one of them has is safe: a recovery gets it.
+    pub(crate) fn own_keepers(&self) -> BTreeSet<PublicKey> {
+        if self.is_forgotten {
+            BTreeSet::new()
+        } else {
+            self.access().keepers_of(&self.signers.me())
+        }
     }
 
     fn check_deliverable(&self) -> Result<(), SyncError> {

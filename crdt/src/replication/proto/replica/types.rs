@@ -281,7 +281,12 @@ pub enum Warning {
     },
     /// Three quarters or more of a limit are used up.
     NearLimit(super::Usage),
-    /// A removal revoked more entries than this node keeps in case they are needed again.
+    /// A peer runs an earlier release, so it lacks the entries that keeps uphold.
+    LacksKeeps {
+        /// The peer.
+        peer: PublicKey,
+    },
+    /// A removal revoked more entries than this node keeps. The trash takes all, so it isn't issued.
     RevokedTooMuch {
         /// The author of entries that weren't kept.
         author: PublicKey,
@@ -364,6 +369,12 @@ pub enum WriteError {
     /// The write has a document change that no replica accepts.
     #[error("the write has a malformed document change, or one by another feed's actor")]
     Invalid,
+    /// This node's person has removed a device, which is still an admin of this space of theirs.
+    #[error(
+        "a device that you have removed is still an admin of this space, and could read this \
+         write; repeat `aether person remove` for it on this device"
+    )]
+    LostAdmin,
 }
 
 /// The outcome of offering an entry.

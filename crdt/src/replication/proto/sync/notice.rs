@@ -1,5 +1,5 @@
-//! Notices: the messages of version 2, in which a replica explains why it says no, and those of
-//! version 3, by which it announces entries and asks for them.
+//! Notices: the messages of version 2, in which a replica explains why it says no, those of
+//! version 3, by which it announces entries and asks for them, and version 4's report of the trash.
 
 use aether_core::wire::{WireError, from_cbor, to_cbor};
 use minicbor::{Decode, Encode, bytes::ByteVec};
@@ -70,6 +70,14 @@ pub enum Notice {
     /// The sender takes back its request.
     #[n(18)]
     Stop,
+    /// The revoked entries that the sender has, in place of its last such notice.
+    #[n(19)]
+    Trashed {
+        /// At most 64 chains: each one's last entry (80) and authority (80), the number of its
+        /// entries (8), and its last time in milliseconds (8).
+        #[n(0)]
+        chains: ByteVec,
+    },
 }
 
 impl Notice {
@@ -83,7 +91,7 @@ impl Notice {
         within(bytes.len(), MAX_MESSAGE)?;
         let mut ahead = minicbor::Decoder::new(bytes);
         ahead.array().map_err(|_| WireError::Cbor)?;
-        if !matches!(ahead.u32(), Ok(11..=18)) {
+        if !matches!(ahead.u32(), Ok(11..=19)) {
             return Ok(None);
         }
         let notice = from_cbor(bytes)?;

@@ -48,11 +48,11 @@ impl Promises {
 
     /// Notes a write, which may take effect even if it wasn't acknowledged.
     pub(crate) fn on_write(&mut self, device: usize, write: Write, is_acknowledged: bool) {
-        // An expulsion keeps no later write, so this one must not even remove anything.
+        self.give_up(Write::Add(write.item()));
+        // A member that hasn't heard of the expulsion may keep this write, and nobody has to.
         if self.expelled == Some(device) {
             return;
         }
-        self.give_up(Write::Add(write.item()));
         self.authors.insert(write, device);
         if is_acknowledged {
             self.on_shown(device, write);
@@ -78,9 +78,9 @@ impl Promises {
         self.handed_over.extend(own);
     }
 
-    /// Gives up a device's writes, except those that the expeller holds.
-    pub(crate) fn on_expulsion(&mut self, device: usize, expeller: usize) {
-        let kept: BTreeSet<_> = self.held_by(expeller).collect();
+    /// Gives up a device's writes, except those that one of `upholders` holds.
+    pub(crate) fn on_expulsion(&mut self, device: usize, upholders: &[usize]) {
+        let kept: BTreeSet<_> = upholders.iter().flat_map(|one| self.held_by(*one)).collect();
         self.authors.retain(|write, author| *author != device || kept.contains(write));
         self.expelled = Some(device);
     }
@@ -125,15 +125,15 @@ mod tests {
     }
 
     #[test]
-    fn an_expulsion_loses_only_what_the_expeller_lacks_of_that_device() {
+    fn an_expulsion_loses_only_what_the_upholders_lack_of_that_device() {
         let mut promises = Promises::default();
         promises.on_write(2, key(1), true);
         promises.on_write(2, key(2), true);
         promises.on_write(1, key(3), true);
         promises.on_shown(0, key(1));
         promises.on_shown(1, key(2));
-        promises.on_expulsion(2, 0);
-        promises.on_write(2, Write::Remove(Item::Key(3)), true);
+        promises.on_expulsion(2, &[0]);
+        promises.on_write(2, key(4), true);
         assert_eq!(promises.owed(), [1, 3].map(key).into());
     }
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use aether_mesh::PeerId;
 use aether_node_api::spaces::{SpaceParticipant, SpaceRole};
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, exit::Usage, output};
+use serde_json::json;
 
 use crate::spaces::{cli::Member, words::OwnerArgs};
 
@@ -41,10 +42,18 @@ pub(super) async fn members(common: &Common, remote: &Remote, space: &str) -> an
     let node = Connected::new(common, remote)?;
     let members = node.explain(node.client.space_members(space).await)?;
     let people = people(&node, space).await;
+    // An older node has no guests to tell of.
+    let guests = node.client.space_guests(space).await.unwrap_or_default();
+    let invites = node.client.space_invites(space).await.unwrap_or_default();
     match (common.output, people.is_empty()) {
-        (Output::Json, true) => output::json(&members)?,
-        (Output::Json, false) => {
-            output::json(&serde_json::json!({ "members": members.members, "people": people }))?;
+        (Output::Json, _) => {
+            let mut all = json!({ "members": members.members });
+            let lists =
+                [("people", json!(people)), ("guests", json!(guests)), ("invites", json!(invites))];
+            for (name, list) in lists.into_iter().filter(|(_, list)| *list != json!([])) {
+                all[name] = list;
+            }
+            return Ok(output::json(&all)?);
         }
         (Output::Table, false) => output::line(&table(&people))?,
         (Output::Table, true) if members.members.is_empty() => {
@@ -62,6 +71,18 @@ pub(super) async fn members(common: &Common, remote: &Remote, space: &str) -> an
             }
             output::line(&table.trim_fmt())?;
         }
+    }
+    if !guests.is_empty() {
+        let mut table = output::table(&["GUEST", "ROLE", "HOST"]);
+        table.add_rows(
+            guests.into_iter().map(|of| [output::sanitize(&of.name), of.role, of.node.to_string()]),
+        );
+        output::line(&format!("\n{}", table.trim_fmt()))?;
+    }
+    if !invites.is_empty() {
+        let mut table = output::table(&["OPEN INVITE", "ROLE", "EXPIRES"]);
+        table.add_rows(invites.into_iter().map(|invite| [invite.id, invite.role, invite.expires]));
+        output::line(&format!("\n{}", table.trim_fmt()))?;
     }
     Ok(())
 }
@@ -92,7 +113,7 @@ pub(super) async fn expel(
 ) -> anyhow::Result<()> {
     let peer = match member {
         Member::Id(peer) => *peer,
-        Member::Person(name) => {
+        Member::Name(name) => {
             person_named(&node.explain(node.client.space_people(space).await)?.people, name)?
         }
     };

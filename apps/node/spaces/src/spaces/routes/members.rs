@@ -3,7 +3,9 @@
 use aether_crdt::{ChangeAccessError, Mode, Participant, Role, WriteError};
 use aether_node_api::{
     problem::Problem,
-    spaces::{SpaceGrant, SpaceMember, SpaceMembers, SpaceParticipant, SpacePeople, SpaceRole},
+    spaces::{
+        SpaceGrant, SpaceGuest, SpaceMember, SpaceMembers, SpaceParticipant, SpacePeople, SpaceRole,
+    },
 };
 use aether_node_frame::server::parse_peer;
 use axum::{
@@ -143,4 +145,22 @@ pub fn access_problem(error: ChangeAccessError) -> Problem {
         ChangeAccessError::Write(failed) => write_problem(WriteError::Failed(failed)),
         error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
     }
+}
+
+/// Lists the visitors of apps who use a space through its members' nodes, as those have named them.
+#[utoipa::path(get, path = "/v1/spaces/{space}/guests",
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
+    responses((status = 200, body = Vec<SpaceGuest>)))]
+pub(super) async fn guests(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<Json<Vec<SpaceGuest>>, Problem> {
+    let space = open(&api.spaces, &space).await?;
+    let mut guests = Vec::new();
+    for node in space.members().await.map_err(open_problem)?.iter().map(aether_crdt::Member::peer) {
+        for (name, role) in crate::rosters::read(&space, node).await {
+            guests.push(SpaceGuest { node, name, role: role.to_string(), _non_exhaustive: () });
+        }
+    }
+    Ok(Json(guests))
 }

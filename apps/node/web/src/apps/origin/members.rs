@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{receipts, replays, session::role_in, spaces::read_json, visit::Visit};
-use crate::apps::{forbidden, grants, guests::link_hash, invalid, rosters};
+use crate::apps::{forbidden, grants, guests::link_hash, invalid};
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 /// The most open links to one space, so that no guest uses up the node's.
@@ -105,7 +105,7 @@ async fn list(visit: &Visit, space: &Space) -> Result<Vec<Member>, Problem> {
         if one.peer == node {
             continue;
         }
-        for (guest, highest) in rosters::read(space, one.peer).await {
+        for (guest, highest) in aether_node_spaces::rosters::read(space, one.peer).await {
             let user = users.get(one.peer, Some(&guest)).await;
             all.push(Member { user, role: role.min(highest).to_string() });
         }

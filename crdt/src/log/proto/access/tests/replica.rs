@@ -118,8 +118,9 @@ impl Replica {
     /// Tells the access state which pinned chains this replica has, and which it has lost.
     fn hold(&mut self, feed: FeedId, tree: &BTreeMap<Tip, Signed>) -> bool {
         let mut changed = false;
-        for pending in self.access.pending(&feed.author) {
-            let pin = pending.pin;
+        let pending = self.access.pending(&feed.author).into_iter().map(|pending| pending.pin);
+        let kept = self.access.missing_kept(feed.author).into_iter().map(|tip| tip.entry);
+        for pin in pending.chain(kept) {
             let tip = Tip { number: pin.number, hash: pin.hash };
             let Some(way) = spec::path_to(tree, tip).filter(|_| pin.feed == feed) else { continue };
             let ops = way.into_iter().filter(|tip| tree[tip].header.access().is_some());
@@ -149,7 +150,10 @@ impl Replica {
         let kept = &self.kept[&of.feed()];
         let nodes: Nodes = kept.values().map(Signed::node).collect();
         let tips = pinned.counted(&nodes).unwrap();
-        tips.into_iter().flat_map(|tip| spec::path_to(kept, tip).unwrap()).collect()
+        tips.into_iter()
+            .chain(pinned.kept())
+            .flat_map(|tip| spec::path_to(kept, tip).unwrap())
+            .collect()
     }
 
     /// Asserts that the state matches the specification for the headers seen.

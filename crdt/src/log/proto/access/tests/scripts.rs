@@ -19,7 +19,7 @@ fn orders<T: Clone>(things: &[T]) -> Vec<Vec<T>> {
 
 /// Returns one replica per permutation of the groups. Each receives `before` and then the groups,
 /// and is checked against the specification after every entry.
-fn ends(scene: &Scene, before: &[Signed], groups: &[&[Signed]]) -> Vec<Replica> {
+pub(super) fn ends(scene: &Scene, before: &[Signed], groups: &[&[Signed]]) -> Vec<Replica> {
     let end = |order: Vec<&[Signed]>| {
         let mut replica = Replica::of(&scene.genesis, before);
         for signed in order.into_iter().flatten() {
@@ -35,7 +35,7 @@ fn tips(entries: &[&Signed]) -> BTreeSet<Tip> {
     entries.iter().map(|signed| signed.tip()).collect()
 }
 
-fn all(entries: &[Signed]) -> BTreeSet<Tip> {
+pub(super) fn all(entries: &[Signed]) -> BTreeSet<Tip> {
     tips(&entries.iter().collect::<Vec<_>>())
 }
 

@@ -41,7 +41,7 @@ impl Spec {
         }
         spec.a1 = spec.a0.clone();
         for feed in ranked(&spec, 2) {
-            let effective = spec.effective(feed);
+            let effective = spec.effective_without_keeps(feed);
             spec.a1.extend(spec.ops_among(feed, &effective));
         }
         spec
@@ -94,11 +94,11 @@ impl Spec {
     /// The feed's tree, with each branch truncated before the first operation that the feed's rank
     /// doesn't allow.
     fn cut(&self, feed: FeedId) -> Tree {
-        let rank = self.rank(feed);
+        let rank = if self.is_void(feed) { 1 } else { self.rank(feed) };
         let mut cut = Tree::new();
         for (tip, signed) in &self.trees[&feed] {
             let allowed = match (signed.header.access(), rank) {
-                (None, _) | (_, 3) => true,
+                (None | Some(AccessOp::Keep { .. }), _) | (_, 3) => true,
                 (Some(AccessOp::Grant { role, .. }), 2) => *role != Role::Admin,
                 (Some(AccessOp::Remove { .. }), 2) => true,
                 _ => false,
@@ -139,18 +139,51 @@ impl Spec {
         self.rank(removal.feed) > rank
     }
 
-    /// For each removal that applies to the feed and isn't pending, the entries that it preserves.
-    /// `None` if a removal preserves nothing.
-    fn left(&self, feed: FeedId, tree: &Tree) -> Option<Vec<BTreeSet<Tip>>> {
+    /// The pins of each removal that applies to the feed, pending or not.
+    fn removals_about(&self, feed: FeedId) -> Vec<Vec<FeedPin>> {
         let over = match self.authority(feed) {
             Authority::Grant(id) => self.grant(&id).map(|(_, _, over)| over).unwrap_or_default(),
             Authority::Genesis => Vec::new(),
         };
-        let mut left = Vec::new();
-        for (id, pins) in self.removals(self.judged_by(feed), feed.author) {
-            if over.contains(&id.hash) || !self.outranks(&id, self.rank(feed)) {
+        let mut all = self.removals(self.judged_by(feed), feed.author);
+        all.retain(|(id, _)| !over.contains(&id.hash) && self.outranks(id, self.rank(feed)));
+        all.into_iter().map(|(_, pins)| pins).collect()
+    }
+
+    /// Whether a feed was removed or has lost its grant, as opposed to never having had one.
+    fn is_revoked(&self, feed: FeedId) -> bool {
+        if !self.is_void(feed) {
+            return self.left(feed, &self.cut(feed)).is_none_or(|left| !left.is_empty());
+        }
+        let Authority::Grant(id) = self.authority(feed) else { return false };
+        let names_author = self.grant(&id).is_some_and(|(member, ..)| member == feed.author);
+        !(names_author && self.judged_by(feed).contains(&id))
+    }
+
+    /// The entries of a feed that effective keeps cover.
+    pub(super) fn kept(&self, feed: FeedId) -> BTreeSet<Tip> {
+        let mut kept = BTreeSet::new();
+        for keep in self.ops.values().filter(|_| self.is_revoked(feed)) {
+            let Some(AccessOp::Keep { tips }) = keep.header.access() else { continue };
+            if !self.removals_about(keep.feed()).is_empty()
+                || !self.retained_without_keeps(keep.feed()).contains(&keep.tip())
+            {
                 continue;
             }
+            for tip in tips.iter().filter(|tip| tip.authority == self.authority(feed)) {
+                let to = Tip { number: tip.entry.number, hash: tip.entry.hash };
+                let way = path_to(&self.cut(feed), to).filter(|_| tip.entry.feed == feed);
+                kept.extend(way.into_iter().flatten());
+            }
+        }
+        kept
+    }
+
+    /// For each removal that applies to the feed and isn't pending, the entries that it preserves.
+    /// `None` if a removal preserves nothing.
+    fn left(&self, feed: FeedId, tree: &Tree) -> Option<Vec<BTreeSet<Tip>>> {
+        let mut left = Vec::new();
+        for pins in self.removals_about(feed) {
             let pins = pins.iter().filter(|pin| pin.incarnation == feed.incarnation);
             let tips = pins.map(|pin| Tip { number: pin.number, hash: pin.hash });
             let tips: Vec<Tip> = tips.collect();
@@ -165,6 +198,10 @@ impl Spec {
 
     /// The entries of a feed that every replica retains.
     pub(super) fn keep(&self, feed: FeedId) -> BTreeSet<Tip> {
+        &self.retained_without_keeps(feed) | &self.kept(feed)
+    }
+
+    fn retained_without_keeps(&self, feed: FeedId) -> BTreeSet<Tip> {
         if self.is_void(feed) {
             return BTreeSet::new();
         }
@@ -176,8 +213,12 @@ impl Spec {
         }
     }
 
-    /// The retained entries that take effect.
+    /// The retained entries whose content takes effect.
     pub(super) fn effective(&self, feed: FeedId) -> BTreeSet<Tip> {
+        &self.effective_without_keeps(feed) | &self.kept(feed)
+    }
+
+    fn effective_without_keeps(&self, feed: FeedId) -> BTreeSet<Tip> {
         if self.is_void(feed) {
             return BTreeSet::new();
         }

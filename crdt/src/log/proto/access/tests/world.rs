@@ -31,6 +31,26 @@ impl World {
         world
     }
 
+    /// Adds keeps by anybody, of entries that exist or not, and more of the history around them.
+    pub(super) fn with_keeps(mut self, rng: &mut ChaCha12Rng) -> Self {
+        for incarnation in 10..rng.random_range(12..18) {
+            let seed = rng.random_range(1..=*MEMBERS.end());
+            let of = self.signed.choose(rng).unwrap();
+            let mut tip = KeptTip { entry: of.id(), authority: of.authority };
+            match rng.random_range(0..10) {
+                0 => tip.entry.hash = Hash::from_bytes(rng.random()),
+                1 => tip.authority = self.authority(rng, of.seed),
+                _ => {}
+            }
+            let keep = AccessOp::Keep { tips: vec![tip] };
+            let authority = self.authority(rng, seed);
+            self.signed.push(self.scene.begin(seed, incarnation, authority, keep));
+            let next = self.next(rng);
+            self.signed.push(next);
+        }
+        self
+    }
+
     fn next(&mut self, rng: &mut ChaCha12Rng) -> Signed {
         if rng.random_bool(0.25) {
             let seed = rng.random_range(1..=*MEMBERS.end());

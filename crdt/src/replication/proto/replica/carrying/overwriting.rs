@@ -6,12 +6,36 @@ use aether_core::{Hash, Time};
 
 use super::CHECK_GAP;
 use crate::{
-    log::proto::{id::Position, rows::Base, store::has_proof},
+    log::proto::{
+        id::Position,
+        rows::Base,
+        store::{Revoked, has_proof},
+    },
     replication::proto::replica::{restating::Withdrawals, space_log::SpaceLog, writer::Writer},
 };
 
 /// The pause after a search, for each entry and operation that it read. Peers can cause searches.
 const PAUSE_PER_READ: Duration = Duration::from_micros(100);
+
+/// Keeps those of the entries just revoked that a writer may need for a repair.
+pub(super) fn keep_proofs<B: Base>(
+    writer: &mut Writer<'_, B>,
+    revoked: &Revoked,
+) -> Result<(), B::Error> {
+    for (feed, entries) in revoked {
+        if writer.log.is_open(feed) {
+            // No removal did this: an author can evict its own feeds without end.
+            writer.store_mut().traces_mut().forget(feed)?;
+        } else if writer.store().traces().is_traced(feed) && !writer.may_write() {
+            for id in entries {
+                if let Some(entry) = writer.store().retained_or_staged(id)? {
+                    writer.store_mut().traces_mut().keep_proof(&entry)?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
 
 /// The outcome of the last search.
 #[derive(Clone, Debug, Default)]

@@ -123,6 +123,7 @@ impl Session {
             Notice::Want { rows, last, mark } => self.on_want(cx, &rows, last, mark)?,
             Notice::Done => self.on_done(),
             Notice::Stop => self.on_stop(cx),
+            Notice::Trashed { chains } => self.on_trashed(&chains)?,
         }
         Ok(None)
     }

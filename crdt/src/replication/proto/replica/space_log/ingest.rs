@@ -10,6 +10,7 @@ use crate::{
         entry::{Authority, Checked, Entry, Header, Payload},
         feed::{Evidence, Placed, Tip},
         rows::Base,
+        store::Taken,
         time::Wall,
     },
     replication::proto::{
@@ -75,6 +76,7 @@ impl<B: Base> SpaceLog<B> {
             self.restart_feed(entry.header().feed(), authority).map_err(IngestError::Rows)?;
         }
         let placed = self.ingest(now, &entry, authority).map_err(IngestError::Rows)?;
+        self.note_revoked_citations(entry.header()).map_err(IngestError::Rows)?;
         Ok(Intake::Accepted(entry.header().id(), placed))
     }
 
@@ -219,16 +221,24 @@ impl<B: Base> SpaceLog<B> {
         authority: Authority,
     ) -> Result<Placed, B::Error> {
         let taken = self.store.take(entry, authority)?;
-        let id = entry.header().id();
+        self.note_taken(entry.header(), &taken);
+        if taken.placed.is_new() {
+            self.on_placed(now, entry, authority, &taken.placed, &taken.gone)?;
+        }
+        Ok(taken.placed)
+    }
+
+    /// Records the news of an entry that the store has judged.
+    pub(super) fn note_taken(&mut self, header: &Header, taken: &Taken) {
+        let id = header.id();
         if taken.is_forked_anew {
             self.on_fork(id.feed);
         }
         if let (true, Some(position)) = (taken.placed.is_new(), taken.position) {
             self.news.held.push((id, position));
             self.news.feeds.insert(id.feed);
-            self.events.push(Event::Extended(id.feed));
-            self.on_placed(now, entry, authority, &taken.placed, &taken.gone)?;
+            // Older peers aren't sent keeps, so nothing may cite one.
+            self.events.extend((!header.is_keep()).then_some(Event::Extended(id.feed)));
         }
-        Ok(taken.placed)
     }
 }

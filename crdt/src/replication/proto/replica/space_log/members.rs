@@ -7,7 +7,7 @@ use aether_core::{PublicKey, Time};
 use super::{Event, SpaceLog};
 use crate::{
     log::proto::{
-        access::{Access, FeedAdmission, FeedStatus},
+        access::{Access, FeedAdmission, FeedStatus, Pinned},
         entry::{AccessOp, Authority, Checked, Entry, Header},
         feed::{Placed, Shape},
         frontier,
@@ -46,6 +46,7 @@ impl Rights {
 impl<B: Base> SpaceLog<B> {
     /// Loads the stored access operations and enforces the result, which usually changes nothing.
     pub(crate) fn load_access(&mut self) -> Result<(), B::Error> {
+        self.store.import_earlier_trash()?;
         let headers: Vec<Checked<Header>> = self.store.operations().collect::<Result<_, _>>()?;
         let mut members = BTreeSet::new();
         for header in headers {
@@ -78,11 +79,13 @@ impl<B: Base> SpaceLog<B> {
                     members.extend(self.access.release(&pin));
                 }
             }
+            members.extend(self.retain_pinned(&member)?);
             for pending in self.access.pending(&member) {
                 if let Some(operations) = self.store.operations_to(&pending.pin)? {
                     members.extend(self.access.hold(&pending.pin, operations));
                 }
             }
+            members.extend(self.hold_kept(member)?);
             for feed in self.store.catalog().of(&member).collect::<Vec<_>>() {
                 members.extend(self.apply_status(feed)?);
             }
@@ -101,15 +104,13 @@ impl<B: Base> SpaceLog<B> {
         let is_members = |pin: &&EntryId| pin.feed.author == *member;
         let before: BTreeSet<EntryId> = self.awaited.iter().filter(is_members).copied().collect();
         self.awaited.retain(|pin| pin.feed.author != *member);
-        let mut pending = self.access.pending(member);
-        // Don't fetch a chain for a removal that doesn't apply to the chain's feed.
-        pending.retain(|of| {
-            let known = self.store.known(&of.pin.feed);
-            known.is_none_or(|known| {
-                self.access.is_about(of.removal, of.pin.feed, known.authority())
-            })
+        let pending = self.wanted_pins(member).into_iter().map(|pending| pending.pin);
+        let kept = self.access.missing_kept(*member).into_iter().filter(|tip| {
+            self.store
+                .known(&tip.entry.feed)
+                .is_some_and(|known| known.authority() == tip.authority)
         });
-        self.awaited.extend(pending.iter().map(|pending| pending.pin));
+        self.awaited.extend(pending.chain(kept.map(|tip| tip.entry)));
         let mut feeds: BTreeSet<FeedId> = before.iter().map(|pin| pin.feed).collect();
         feeds.retain(|feed| !self.awaited.iter().any(|pin| pin.feed == *feed));
         for feed in feeds {
@@ -127,31 +128,52 @@ impl<B: Base> SpaceLog<B> {
         let is_empty = known.feed().tips().is_empty();
         let gone = match self.access.standing(feed, authority) {
             FeedStatus::Void(_) if is_open && is_empty => return Ok(BTreeSet::new()),
+            FeedStatus::Open if is_open => return self.restore_trashed(feed),
+            FeedStatus::Pinned(pinned) if is_pinned == Some(&pinned) => return Ok(BTreeSet::new()),
+            FeedStatus::Open => {
+                self.pinned.remove(&feed);
+                self.store.open_again(&feed)?
+            }
+            _ if self.deferred.is_some() => {
+                self.deferred.get_or_insert_default().insert(feed);
+                return Ok(BTreeSet::new());
+            }
             FeedStatus::Void(_) => {
                 self.pinned.remove(&feed);
                 self.incarnations.remove(feed, authority);
                 self.store.void(&feed)?
             }
-            FeedStatus::Open if is_open => return self.restore_set_aside(feed),
-            FeedStatus::Open => {
-                self.pinned.remove(&feed);
-                self.store.open_again(&feed)?
-            }
-            FeedStatus::Pinned(pinned) if is_pinned == Some(&pinned) => return Ok(BTreeSet::new()),
-            FeedStatus::Pinned(pinned) => {
-                let (gone, is_forked_anew) = self.store.pin(&feed, &pinned)?;
-                self.pinned.insert(feed, pinned);
-                if is_forked_anew {
-                    self.on_fork(feed);
-                }
-                gone
-            }
+            FeedStatus::Pinned(pinned) => self.pin(feed, authority, pinned)?,
         };
         self.on_status_applied(feed);
+        let (dormant, woken) = self.store.mark_dormant(&feed, self.pinned.get(&feed))?;
         let mut members: BTreeSet<PublicKey> =
-            gone.iter().flat_map(|id| self.access.remove(id)).collect();
-        members.extend(self.restore_set_aside(feed)?);
+            gone.iter().chain(&dormant).flat_map(|id| self.access.remove(id)).collect();
+        for header in woken {
+            members.extend(self.access.insert(&header, authority).unwrap_or_default());
+        }
+        members.extend(self.restore_trashed(feed)?);
         Ok(members)
+    }
+
+    /// Cuts a feed to its pinned chains. Returns the dropped entries that had access operations.
+    fn pin(
+        &mut self,
+        feed: FeedId,
+        authority: Authority,
+        pinned: Pinned,
+    ) -> Result<Vec<EntryId>, B::Error> {
+        let (gone, is_forked_anew) = self.store.pin(&feed, &pinned)?;
+        if pinned.tips().is_empty() {
+            self.incarnations.remove(feed, authority);
+        } else {
+            self.incarnations.insert(feed, authority);
+        }
+        self.pinned.insert(feed, pinned);
+        if is_forked_anew {
+            self.on_fork(feed);
+        }
+        Ok(gone)
     }
 
     /// Updates access control after an entry was placed and possibly evicted others.
@@ -174,6 +196,8 @@ impl<B: Base> SpaceLog<B> {
                 && self.store.discard(*feed, runs)?
             {
                 self.upkeep.on_discard(now);
+                let time = header.time().wall();
+                self.store.empty_trash(|_, trashed| trashed.was_reported_before(time))?;
             }
         }
         let author = header.author();
@@ -199,16 +223,28 @@ impl<B: Base> SpaceLog<B> {
         feed: FeedId,
         authority: Authority,
     ) -> Result<(), B::Error> {
-        let Some(known) = self.store.known(&feed) else { return Ok(()) };
+        let members = self.reset(feed, authority)?;
+        self.enforce_access(members)
+    }
+
+    /// Empties a feed, and gives it another authority. Returns the affected members.
+    pub(super) fn reset(
+        &mut self,
+        feed: FeedId,
+        authority: Authority,
+    ) -> Result<BTreeSet<PublicKey>, B::Error> {
+        let Some(known) = self.store.known(&feed) else { return Ok(BTreeSet::new()) };
         self.incarnations.remove(feed, known.authority());
         self.pinned.remove(&feed);
         let gone = self.store.void(&feed)?;
         self.store.write_by(&feed, authority)?;
         self.news.feeds.insert(feed);
-        // Dropping the feed also dropped its pinned chains, so re-evaluate its author.
         let mut members = BTreeSet::from([feed.author]);
         members.extend(gone.iter().flat_map(|id| self.access.remove(id)));
-        self.enforce_access(members)
+        // Dropping the feed also dropped its pinned chains.
+        let held: Vec<_> = self.access.held(&feed.author).filter(|pin| pin.feed == feed).collect();
+        members.extend(held.iter().flat_map(|pin| self.access.release(pin)));
+        Ok(members)
     }
 
     /// Returns whether a cited entry need not be waited for, and the credential that proves this,

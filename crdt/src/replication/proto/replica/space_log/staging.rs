@@ -1,4 +1,4 @@
-//! Fetching pinned chains that aren't retained: rule 13 of the [replica](super::super).
+//! Getting back chains that aren't retained, from peers or the trash: rules 13 and 14 of the [replica](super::super).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,8 +7,8 @@ use aether_core::PublicKey;
 use super::SpaceLog;
 use crate::{
     log::proto::{
-        access::FeedStatus,
-        entry::Header,
+        access::{FeedStatus, Pending},
+        entry::{Authority, Header},
         feed::Shape,
         id::{EntryId, FeedId, Position},
         rows::Base,
@@ -49,7 +49,7 @@ impl<B: Base> SpaceLog<B> {
         for pin in pins {
             let Some(floor) = self.floor(&pin.feed) else { continue };
             let Staged::Awaits { next, above } = self.store.staged_to(pin)? else {
-                self.adopt(pin)?;
+                self.enforce_access([pin.feed.author].into())?;
                 continue;
             };
             self.staging.insert(next, ChainFetch { pin, above });
@@ -108,83 +108,116 @@ impl<B: Base> SpaceLog<B> {
             Staged::Awaits { next, above } => {
                 self.staging.insert(next, ChainFetch { pin, above });
             }
-            Staged::Whole => self.adopt(pin).map_err(IngestError::Rows)?,
+            Staged::Whole => {
+                self.enforce_access([pin.feed.author].into()).map_err(IngestError::Rows)?
+            }
         }
         Ok(Intake::Staged)
     }
 
-    /// Retains a completely fetched chain, once all chains that the same removal pins in this feed
-    /// are complete.
-    fn adopt(&mut self, pin: EntryId) -> Result<(), B::Error> {
-        let (feed, pending) = (pin.feed, self.access.pending(&pin.feed.author));
-        let Some(known) = self.store.known(&feed) else { return Ok(()) };
-        let authority = known.authority();
-        let is_about = |removal: &EntryId| self.access.is_about(*removal, feed, authority);
-        let removals: BTreeSet<EntryId> = pending
-            .iter()
-            .filter(|of| of.pin == pin)
-            .map(|of| of.removal)
-            .filter(is_about)
-            .collect();
-        let mut pins = BTreeSet::new();
-        for removal in removals {
-            let of_removal = pending.iter().filter(|of| of.removal == removal);
-            let all: Vec<EntryId> =
-                of_removal.map(|of| of.pin).filter(|pin| pin.feed == feed).collect();
-            let mut are_whole = true;
-            for pin in &all {
-                are_whole &= self.store.staged_to(*pin)? == Staged::Whole;
-            }
-            if are_whole {
-                pins.extend(all);
-            }
-        }
-        let is_void = matches!(self.access.standing(feed, authority), FeedStatus::Void(_));
-        if pins.is_empty() || is_void {
-            return Ok(());
-        }
-        let before = self.store.last();
-        let mut members = BTreeSet::from([feed.author]);
-        for pin in pins {
-            for header in self.store.adopt(&pin, authority)? {
-                // The admission check already confirmed that the operation is within the limits.
-                members.extend(self.access.insert(&header, authority).unwrap_or_default());
-            }
-        }
-        self.enforce_access(members)?;
-        self.notify_stored(before)
+    /// Returns the missing pins of the removals that apply to a member's feeds.
+    pub(super) fn wanted_pins(&self, member: &PublicKey) -> Vec<Pending> {
+        let mut pending = self.access.pending(member);
+        pending.retain(|Pending { pin, removal }| {
+            self.store.known(&pin.feed).map(|known| known.authority()).is_none_or(|authority| {
+                let status = self.access.standing_without_keeps(pin.feed, authority);
+                self.access.is_about(*removal, pin.feed, authority)
+                    && !matches!(status, FeedStatus::Void(_))
+            })
+        });
+        pending
     }
 
-    /// Restores the entries of a local feed that access control dropped, now that the feed is valid
-    /// again. Returns the affected members.
-    pub(super) fn restore_set_aside(
+    /// Retains the staged chains that a removal pins in one of a member's feeds, once all of them
+    /// are whole. Returns the affected members.
+    pub(super) fn retain_pinned(
+        &mut self,
+        member: &PublicKey,
+    ) -> Result<BTreeSet<PublicKey>, B::Error> {
+        let mut wanted: BTreeMap<_, Vec<EntryId>> = BTreeMap::new();
+        for Pending { pin, removal } in self.wanted_pins(member) {
+            wanted.entry((pin.feed, removal)).or_default().push(pin);
+        }
+        let mut members = BTreeSet::new();
+        for ((feed, _), pins) in wanted {
+            let Some(authority) = self.store.known(&feed).map(|known| known.authority()) else {
+                continue;
+            };
+            let mut are_whole = true;
+            for pin in &pins {
+                are_whole = are_whole && self.is_whole(*pin, authority)?;
+            }
+            for pin in pins.iter().filter(|_| are_whole) {
+                members.extend(self.retain_chain(pin, authority)?);
+            }
+        }
+        Ok(members)
+    }
+
+    /// Whether an entry and its ancestors are retained or staged, and written under `authority`.
+    pub(super) fn is_whole(&self, mut id: EntryId, authority: Authority) -> Result<bool, B::Error> {
+        while self.store.position(&id)?.is_none() {
+            let Some(entry) = self.store.staged(&id)? else { return Ok(false) };
+            let Some(parent) = entry.header().parent() else {
+                return Ok(entry.header().authority() == Some(authority));
+            };
+            id = parent;
+        }
+        Ok(true)
+    }
+
+    /// Retains a whole chain. The feed's status must be applied next. Returns the affected members.
+    pub(super) fn retain_chain(
+        &mut self,
+        tip: &EntryId,
+        authority: Authority,
+    ) -> Result<BTreeSet<PublicKey>, B::Error> {
+        let before = self.store.last();
+        let mut members = BTreeSet::new();
+        for header in self.store.adopt(tip, authority)? {
+            // An operation that doesn't fit is one that only a keep retains.
+            members.extend(self.access.insert(&header, authority).unwrap_or_default());
+        }
+        if self.store.last() > before {
+            self.announce();
+        }
+        self.notify_stored(before)?;
+        Ok(members)
+    }
+
+    /// Restores the trashed entries of a feed, if it is open again. Returns the affected members.
+    pub(super) fn restore_trashed(
         &mut self,
         feed: FeedId,
     ) -> Result<BTreeSet<PublicKey>, B::Error> {
         let mut members = BTreeSet::new();
-        for id in self.store.set_aside(&feed)? {
+        if !self.store.trash().has(&feed) || !self.is_open(&feed) {
+            return Ok(members);
+        }
+        for id in self.store.trashed(&feed)? {
             let Some(entry) = self.store.staged(&id)? else { continue };
-            let known = self.store.known(&feed).map(|known| known.authority());
-            let Some(authority) = entry.header().authority().or(known) else { continue };
-            if self.access.standing(feed, authority) != FeedStatus::Open {
+            let Some(authority) = self.store.known(&feed).map(|known| known.authority()) else {
+                continue;
+            };
+            let header = entry.header();
+            if header.authority().is_some_and(|stated| stated != authority)
+                || !self.is_admitted(header, authority)
+            {
                 continue;
             }
             let taken = self.store.take(&entry, authority)?;
+            self.note_taken(header, &taken);
             if !taken.placed.is_kept() {
                 continue;
             }
             self.store.forget_staged(&id)?;
             self.incarnations.insert(feed, authority);
-            self.news.held.extend(taken.position.map(|position| (id, position)));
-            self.news.feeds.insert(feed);
             self.announce();
             if self.awaited.contains(&id) {
                 members.insert(feed.author);
             }
             members.extend(taken.gone.iter().flat_map(|id| self.access.remove(id)));
-            // The operation was within the limits when it was first accepted.
-            let inserted = self.access.insert(entry.header(), authority);
-            members.extend(inserted.unwrap_or_default());
+            members.extend(self.access.insert(header, authority).unwrap_or_default());
         }
         Ok(members)
     }

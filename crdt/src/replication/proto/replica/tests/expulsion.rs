@@ -283,7 +283,7 @@ fn a_postdated_removal_is_repeated_once_when_the_clock_is_right() {
 }
 
 #[test]
-fn a_node_says_when_it_cannot_keep_what_a_removal_revokes() {
+fn the_trash_takes_all_that_a_removal_revokes() {
     let [mut founder, mut admin, mut me] = team(Mode::Granted, Role::Writer);
     for token in 0..2 {
         let edit = Edit::new(Collection::new(Kind::Map, "all"), "k", Action::Put(vec![0; 600_000]));
@@ -293,5 +293,5 @@ fn a_node_says_when_it_cannot_keep_what_a_removal_revokes() {
     meet(&mut me, &mut founder);
     change(&mut admin, ME, Access::Remove);
     meet(&mut admin, &mut founder);
-    assert_eq!(founder.replica.problems(NOW), [Warning::RevokedTooMuch { author: peer(ME) }]);
+    assert_eq!(founder.replica.revoked().unwrap()[0].entries, 2);
 }

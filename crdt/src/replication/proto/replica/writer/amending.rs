@@ -8,7 +8,10 @@ use super::{Abort, Writer, refused};
 use crate::{
     log::proto::{
         access::{Access, ChangeError},
-        entry::{AccessOp, Authority, Draft, MAX_RUNS, Run, SpaceRuleError},
+        entry::{
+            AccessOp, Authority, Checked, Draft, Header, KeptTip, MAX_KEPT, MAX_RUNS, Run,
+            SpaceRuleError,
+        },
         id::{EntryId, FeedId},
         rows::Base,
         space::Role,
@@ -56,13 +59,16 @@ impl Amendment {
 
 impl<B: Base> Writer<'_, B> {
     /// Signs changes of access up to the first that is refused, and returns the last entry.
+    /// With `are_removals_apart`, an admin's removals go to a feed that has nothing else, so that a
+    /// keeper takes them even if it has no room for this node's writes.
     pub(crate) fn amend(
         &mut self,
         amendments: &[Amendment],
+        are_removals_apart: bool,
     ) -> Result<Option<EntryId>, Abort<B::Error>> {
         let mut last = None;
         for amendment in amendments {
-            match self.sign_amendment(*amendment) {
+            match self.sign_amendment(*amendment, are_removals_apart) {
                 Err(Abort::Refused(WriteError::Access(ChangeError::AlreadyRemoved)))
                     if matches!(amendment, Amendment::Expel(_)) => {}
                 outcome => last = outcome?,
@@ -78,7 +84,11 @@ impl<B: Base> Writer<'_, B> {
     }
 
     /// Changes a member's access, with an owner's key if this node has one, or else its own.
-    fn sign_amendment(&mut self, amendment: Amendment) -> Result<Option<EntryId>, Abort<B::Error>> {
+    fn sign_amendment(
+        &mut self,
+        amendment: Amendment,
+        are_removals_apart: bool,
+    ) -> Result<Option<EntryId>, Abort<B::Error>> {
         let member = amendment.member();
         let is_removal = matches!(amendment, Amendment::Remove(_) | Amendment::Expel(_));
         let is_owner_itself = self.signers.owns() && member == self.signers.me();
@@ -90,7 +100,9 @@ impl<B: Base> Writer<'_, B> {
         if self.role.is_expelled() && !self.signers.owns() {
             return Err(refused(WriteError::NotGranted));
         }
-        let (feed, authority) = self.access_feed().map_err(refused)?;
+        let is_apart = is_removal && are_removals_apart && !self.signers.owns();
+        let feed = if is_apart { self.removals_feed() } else { self.access_feed() };
+        let (feed, authority) = feed.map_err(refused)?;
         let repeating = self.access_for_repeating(member, is_removal)?;
         let access = repeating.as_ref().unwrap_or(self.access());
         let operations = match amendment {
@@ -107,7 +119,53 @@ impl<B: Base> Writer<'_, B> {
             // The local feed cites the postdated grant.
             self.signers.retire_own();
         }
-        self.sign_access(feed, operations)
+        if !is_apart {
+            return self.sign_access(feed, operations);
+        }
+        let mut last = None;
+        for operation in operations {
+            let header = self.sign_apart(feed, operation)?;
+            self.signers.on_removal_signed(&header);
+            last = Some(header.id());
+        }
+        Ok(last)
+    }
+
+    /// Returns the feed for this node's removals, and its authority.
+    fn removals_feed(&mut self) -> Result<(FeedId, Authority), WriteError> {
+        let last = self.signers.removals_feed(self.wall, self.log);
+        let feed = last.unwrap_or_else(|| self.side_feed());
+        Ok((feed, self.authority_of(feed)?))
+    }
+
+    /// Signs keeps of these tips, each in a new feed. Returns the last entry.
+    pub(crate) fn keep(
+        &mut self,
+        mut tips: Vec<KeptTip>,
+    ) -> Result<Option<EntryId>, Abort<B::Error>> {
+        tips.sort_unstable();
+        tips.dedup();
+        let mut last = None;
+        for some in tips.chunks(MAX_KEPT) {
+            let feed = self.side_feed();
+            last = Some(self.sign_apart(feed, AccessOp::Keep { tips: some.to_vec() })?.id());
+        }
+        Ok(last)
+    }
+
+    /// Appends an operation to a feed beside the local one, without citations.
+    fn sign_apart(
+        &mut self,
+        feed: FeedId,
+        operation: AccessOp,
+    ) -> Result<Checked<Header>, Abort<B::Error>> {
+        let authority = self.authority_to_write(feed).map_err(refused)?;
+        let mut draft = Draft::new();
+        draft.access(operation);
+        let entry = self.sign(feed, authority, self.wall, draft)?;
+        self.ingest(&entry, authority)?;
+        self.log.announce();
+        Ok(entry.header().clone())
     }
 
     /// If postdated operations make this change already, returns the access state without them.

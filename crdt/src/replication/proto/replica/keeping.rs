@@ -1,0 +1,251 @@
+//! Signing keeps, and looking after the trash. See rule 21 of the [module](super).
+//!
+//! | first bytes | rest of the key | value |
+//! |---|---|---|
+//! | 33, 0 | | nothing: the replica is new or restored, and hasn't completed a sync since |
+//! | 33, 1 | peer (32) | when its hello last showed an earlier release, in milliseconds (8) |
+
+use std::{collections::BTreeMap, mem, time::Duration};
+
+use aether_core::{PublicKey, Time};
+
+use super::{
+    Replica,
+    space_log::SpaceLog,
+    writer::{Writer, unless_refused},
+};
+use crate::log::proto::{
+    entry::KeptTip,
+    rows::{Base, KeepingTable, Rows, scan_prefix},
+    store::{RETENTION, TrashedChain},
+    time::Wall,
+};
+
+const AWAITS_FIRST_SYNC: [u8; 2] = KeepingTable::AwaitsFirstSync.prefix();
+const OLDER_PEERS: [u8; 2] = KeepingTable::OlderPeers.prefix();
+
+/// Maximum number of older peers that are remembered.
+const MAX_OLDER: usize = 256;
+/// The number of its keeps at which a node signs no more for what others have cited.
+const MAX_KEEPS_FOR_OTHERS: usize = 1024;
+/// How often the trash is checked for expiry, and an older peer is noted again.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// What decides whether this node signs keeps by itself.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keeping {
+    is_enabled: bool,
+    /// A replica that is new would keep whatever a removed member shows it first.
+    awaits_first_sync: bool,
+    /// Whether the rows say so.
+    is_awaiting_stored: bool,
+    /// The peers that can't read keeps, with when they were last seen.
+    older: BTreeMap<PublicKey, Wall>,
+    next_review: Time,
+}
+
+impl Keeping {
+    pub(super) fn load<R: Rows>(rows: &R) -> Result<Self, R::Error> {
+        const WELL_FORMED: &str = "rows written by this store are well-formed";
+        let mut older = BTreeMap::new();
+        for found in scan_prefix(rows, &OLDER_PEERS) {
+            let (row, value) = found?;
+            let seen = u64::from_be_bytes(*value.last_chunk().expect(WELL_FORMED));
+            let peer = PublicKey::from_bytes(*row.last_chunk().expect(WELL_FORMED));
+            older.insert(peer, Wall::from_millis(seen));
+        }
+        let awaits = rows.get(&AWAITS_FIRST_SYNC)?.is_some();
+        Ok(Self { awaits_first_sync: awaits, is_awaiting_stored: awaits, older, ..Self::default() })
+    }
+
+    pub(super) const fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    pub(super) const fn await_sync(&mut self) {
+        self.awaits_first_sync = self.is_enabled;
+    }
+
+    /// Notes whether a peer's hello has shown that it reads keeps.
+    pub(super) fn on_hello<B: Base>(
+        &mut self,
+        log: &mut SpaceLog<B>,
+        wall: Wall,
+        peer: PublicKey,
+        reads_keeps: bool,
+    ) -> Result<(), B::Error> {
+        let row = |peer: &PublicKey| [&OLDER_PEERS[..], peer.as_bytes()].concat();
+        let is_noted = self.older.get(&peer).is_some_and(|at| wall.since(*at) < REVIEW_INTERVAL);
+        if reads_keeps && self.older.remove(&peer).is_some() {
+            return log.store_mut().rows_mut().delete(&row(&peer));
+        }
+        if reads_keeps || is_noted || !self.is_enabled || !log.may_read(&peer) {
+            return Ok(());
+        }
+        self.older.insert(peer, wall);
+        if self.older.len() > MAX_OLDER
+            && let Some((&oldest, _)) = self.older.iter().min_by_key(|(_, at)| **at)
+        {
+            self.older.remove(&oldest);
+            log.store_mut().rows_mut().delete(&row(&oldest))?;
+        }
+        log.store_mut().rows_mut().put(row(&peer), wall.as_millis().to_be_bytes().to_vec())
+    }
+
+    /// Whether this node signs keeps by itself now.
+    pub(super) fn signs<B: Base>(&self, writer: &Writer<'_, B>) -> bool {
+        let access = writer.access();
+        let remains =
+            |peer: &PublicKey| access.has_grant(peer) || access.removals_of(*peer).next().is_none();
+        let holds_back = |(peer, at): (&PublicKey, &Wall)| {
+            writer.wall.since(*at) < RETENTION && writer.log.may_read(peer) && remains(peer)
+        };
+        self.is_enabled
+            && !self.awaits_first_sync
+            && writer.may_write()
+            && !self.older.iter().any(holds_back)
+    }
+
+    /// Keeps what access control is about to revoke, if this node may, and then lets it go ahead.
+    pub(super) fn keep_accepted<B: Base>(
+        &self,
+        writer: &mut Writer<'_, B>,
+    ) -> Result<(), B::Error> {
+        if !writer.log.has_deferred() {
+            return Ok(());
+        }
+        if self.signs(writer) {
+            // If a limit refuses the keep, the entries go to the trash.
+            unless_refused(writer.keep(writer.log.revocable_tips()?))?;
+        }
+        writer.log.cut_deferred()?;
+        writer.follow_log();
+        Ok(())
+    }
+}
+
+impl<B: Base> Replica<B> {
+    /// Makes the replica uphold what it has accepted when a removal arrives, and exchange keeps and
+    /// reports of its trash with peers (rule 21). It also [asks](Self::asking) for entries.
+    #[must_use]
+    pub fn keeping(mut self) -> Self {
+        self.keeping.is_enabled = true;
+        if self.log.store().catalog().feeds().is_empty() {
+            self.keeping.await_sync();
+        }
+        self.log.defer_cuts();
+        self.sessions.exchange_keeps();
+        self.asking()
+    }
+
+    /// Returns the revoked chains that a [keep](Self::keep) would bring back, from this replica
+    /// or from a connected one.
+    ///
+    /// # Errors
+    /// The base can't be read.
+    pub fn revoked(&self) -> Result<Vec<RevokedChain>, B::Error> {
+        let store = self.log.store();
+        let uncounted = store.uncounted_chains()?;
+        let own = store.trash().chains().chain(&uncounted).map(|chain| (None, chain));
+        let reported = self.sessions.trashed().map(|(peer, chain)| (Some(peer), chain));
+        let mut found = BTreeMap::new();
+        for (holder, &TrashedChain { tip, entries, time }) in own.chain(reported) {
+            let is_retained = holder.is_some() && store.position(&tip.entry)?.is_some();
+            if !is_retained && self.log.is_restorable(&tip) {
+                found.entry(tip).or_insert(RevokedChain { tip, entries, time, holder });
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+
+    /// Signs keeps of these tips. It is answered like a write.
+    pub fn keep(&mut self, now: Time, token: u64, tips: Vec<KeptTip>) {
+        self.request(now, token, |replica| {
+            replica.check_may_write()?;
+            replica.writer(now).keep(tips)
+        });
+    }
+
+    /// Deletes the other authors' entries in the trash. It is answered like a write.
+    pub fn empty_trash(&mut self, now: Time, token: u64) {
+        self.request(now, token, |replica| {
+            replica.log.store_mut().empty_trash(|_, _| true)?;
+            Ok(None)
+        });
+    }
+
+    pub(super) fn keep_accepted(&mut self, now: Time) -> Result<(), B::Error> {
+        let (mut writer, _, keeping) = self.writer_with_repairs(now);
+        keeping.keep_accepted(&mut writer)
+    }
+
+    /// Does what an input has made due for keeps and the trash.
+    pub(super) fn tend_trash(&mut self, now: Time) -> Result<(), B::Error> {
+        let wall = self.clock.at(now);
+        if self.keeping.next_review <= now && self.clock.last_reading().is_some() {
+            self.keeping.next_review = now + REVIEW_INTERVAL;
+            self.log.expire_trash(wall)?;
+        }
+        self.log.store_mut().describe_trash()?;
+        self.review_first_sync()?;
+        if self.log.has_revoked_citations() && self.sessions.is_caught_up(&self.synced) {
+            self.keep_cited(now)?;
+        }
+        let is_told = self.is_synced() && self.sessions.report_trash(&self.log, &mut self.outbox);
+        let is_unreported = self.log.store().trash().feeds().any(|(_, of)| !of.is_reported());
+        if is_unreported && (is_told || self.role.may_write(&self.log)) {
+            self.log.store_mut().report_trash(wall)?;
+        }
+        Ok(())
+    }
+
+    fn review_first_sync(&mut self) -> Result<(), B::Error> {
+        let Self { keeping, sessions, synced, role, log, .. } = self;
+        if keeping.awaits_first_sync {
+            // Citations in the history say nothing new.
+            log.forget_revoked_citations();
+            let has_role = role.may_write(log) || log.access().has_grant(&self.signers.me());
+            keeping.awaits_first_sync = !(has_role && sessions.is_caught_up(synced));
+        }
+        let awaits = keeping.awaits_first_sync;
+        match mem::replace(&mut keeping.is_awaiting_stored, awaits) {
+            false if awaits => {
+                log.store_mut().rows_mut().put(AWAITS_FIRST_SYNC.to_vec(), Vec::new())
+            }
+            true if !awaits => log.store_mut().rows_mut().delete(&AWAITS_FIRST_SYNC),
+            _ => Ok(()),
+        }
+    }
+
+    /// Keeps the revoked entries that remaining writers have built on, if some trash has them.
+    fn keep_cited(&mut self, now: Time) -> Result<(), B::Error> {
+        let reported = self.sessions.trashed().map(|(_, chain)| chain);
+        let chains: Vec<_> = self.log.store().trash().chains().chain(reported).copied().collect();
+        if chains.is_empty() {
+            return Ok(());
+        }
+        let (mut writer, _, keeping) = self.writer_with_repairs(now);
+        let tips = writer.log.take_revoked_citations(&chains);
+        let has_room = writer.access().count_keeps_by(writer.signers.me()) < MAX_KEEPS_FOR_OTHERS;
+        if !tips.is_empty() && has_room && keeping.signs(&writer) {
+            unless_refused(writer.keep(tips))?;
+            keeping.keep_accepted(&mut writer)?;
+            writer.store_mut().describe_trash()?;
+        }
+        Ok(())
+    }
+}
+
+/// Revoked entries that follow each other in a feed. See [`Replica::revoked`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RevokedChain {
+    /// The last entry.
+    pub tip: KeptTip,
+    /// The number of entries that have payloads.
+    pub entries: u64,
+    /// The time that the last entry states.
+    pub time: Wall,
+    /// The peer that says that it has the entries, unless this replica has them.
+    pub holder: Option<PublicKey>,
+}
