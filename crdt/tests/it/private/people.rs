@@ -8,6 +8,13 @@ pub(super) async fn person(name: &str) -> (Device, Words) {
     (device, words)
 }
 
+/// A lost device has no role as soon as its card arrives, and is a member until an admin has acted.
+async fn until_expelled(space: &Space, device: &Device) {
+    let is_gone =
+        async || space.members().await.unwrap().iter().all(|one| one.peer() != device.id());
+    until("the device is expelled", is_gone).await;
+}
+
 async fn recover(words: &Words, from: &Device) -> (Device, Vec<Option<String>>) {
     let device = Device::new().await;
     let addresses = from.node.addresses().await.unwrap();
@@ -74,7 +81,7 @@ async fn a_friends_space_follows_the_person_through_a_recovery_and_an_expulsion(
     let (new, _) = recover(&words, &keeper).await;
     read(&new.space("trip").await, "plan").await;
     new.people.remove(&words, &laptop.id(), false).await.unwrap();
-    until_role(&space, laptop.id(), None).await;
+    until_expelled(&space, &laptop).await;
     let listed = space
         .people()
         .await
@@ -270,9 +277,7 @@ async fn a_readers_removal_of_a_device_reaches_the_admin_through_a_keeper() {
     phone.node.shutdown().await;
     let host = Device::start(host, Some(&keeper)).await;
     let space = host.space("trip").await;
-    let is_member =
-        async || space.members().await.unwrap().iter().any(|one| one.peer() == laptop.id());
-    until("the laptop is expelled", async || !is_member().await).await;
+    until_expelled(&space, &laptop).await;
 }
 
 #[tokio::test]
@@ -287,7 +292,5 @@ async fn a_device_that_was_invited_before_it_had_a_person_brings_the_person_in()
     until_role(&space, phone.id(), Some(Role::Writer)).await;
     read(&phone.space("trip").await, "plan").await;
     phone.people.remove(&words, &laptop.id(), true).await.unwrap();
-    let is_member =
-        async || space.members().await.unwrap().iter().any(|one| one.peer() == laptop.id());
-    until("the laptop is expelled", async || !is_member().await).await;
+    until_expelled(&space, &laptop).await;
 }

@@ -58,7 +58,7 @@ async fn each_kind_of_loss_is_listed_and_restored_by_its_id() {
     assert!(matches!(trash.restore(&items[0].id).await, Err(TrashError::NotFound(_))));
 
     space.compact(|_| {}).await.unwrap();
-    assert_eq!(trash.list(10).await.unwrap(), []);
+    until("the trash is empty", async || trash.list(10).await.unwrap().is_empty()).await;
     let is_freed = async || space.attachments().status().await.unwrap().stored == 4096;
     until("the replaced file is freed", is_freed).await;
 }

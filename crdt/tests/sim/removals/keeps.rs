@@ -274,6 +274,7 @@ fn an_archive_has_what_was_kept_whoever_signed_the_removal() {
     network.meet(OWNER, PHONE);
     network.heal(&[OWNER, PHONE]);
     let mut late = Device::new(ADMIN);
+    late.now = network.devices[OWNER].now;
     late.import(network.devices[OWNER].replica.base_mut().clone());
     assert_eq!(late.replica.digest(), network.devices[OWNER].replica.digest());
 }
@@ -282,6 +283,7 @@ fn an_archive_has_what_was_kept_whoever_signed_the_removal() {
 fn a_new_device_keeps_nothing_before_its_first_sync() {
     let (mut network, _) = expelled_behind(SERVER);
     let mut new = Device::new(PHONE);
+    new.now = network.devices[OWNER].now;
     new.import(network.devices[FRIEND].replica.base_mut().clone());
     new.import(network.devices[OWNER].replica.base_mut().clone());
     assert!(!new.replica.access().has_keeps() && new.restore());

@@ -179,6 +179,10 @@ fn check_row(store: &EntryStore<Memory>, row: &[u8], value: &[u8]) {
             let evidence = known.feed.evidence().expect("a witness of nothing");
             assert!(evidence.pair().iter().any(|of| of.as_bytes() == hash), "an old witness");
         }
+        15 => {
+            let id = layout::read_staged(row);
+            assert!(store.trash().has(&id.feed), "an evicted entry outside the trash");
+        }
         9 => assert!(store.stale.contains(&layout::read_stale(row))),
         first => panic!("a row that begins with {first}"),
     }

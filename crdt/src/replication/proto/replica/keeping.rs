@@ -207,7 +207,8 @@ impl<B: Base> Replica<B> {
             let has_role = role.may_write(log) || log.access().has_grant(&self.signers.me());
             keeping.awaits_first_sync = !(has_role && sessions.is_caught_up(synced));
         }
-        let awaits = keeping.awaits_first_sync;
+        // An empty replica needs no row to know it.
+        let awaits = keeping.awaits_first_sync && !log.store().catalog().feeds().is_empty();
         match mem::replace(&mut keeping.is_awaiting_stored, awaits) {
             false if awaits => {
                 log.store_mut().rows_mut().put(AWAITS_FIRST_SYNC.to_vec(), Vec::new())

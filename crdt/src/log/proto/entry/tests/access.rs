@@ -49,7 +49,7 @@ fn operations_round_trip_and_nothing_else_is_read() {
 
 #[test]
 fn kinds_and_roles_that_are_not_known_are_refused() {
-    for kind in [0, 6, 255] {
+    for kind in [0, 7, 255] {
         let bytes = changed(&grant(vec![]), 0, kind);
         assert_eq!(AccessOp::decode(&bytes), Err(AccessError::Kind { kind }));
     }

@@ -52,7 +52,7 @@ fn a_fork_in_two_makes_nothing_stale_and_a_third_branch_what_it_evicts() {
 }
 
 #[test]
-fn what_lost_leaves_a_witness_and_nothing_else() {
+fn what_lost_leaves_a_witness_and_is_not_retained() {
     let Ok(mut store) = EntryStore::open(Memory::new());
     let heads = siblings(None, &collection(0), 3);
     take(&mut store, &heads[1]);
@@ -63,8 +63,8 @@ fn what_lost_leaves_a_witness_and_nothing_else() {
     assert!(take(&mut store, &heads[0]).is_forked_anew);
     assert_eq!(take(&mut store, &heads[2]).placed, Placed::Lost { to: heads[1].header().hash() });
     assert_eq!(take(&mut store, &above).placed, Placed::Gap);
-    // Entry and witness counts are unchanged; the stale collection still has the evicted value.
-    assert_eq!(store.rows().len(), rows + 2);
+    // The evicted entry is in the trash, and the stale collection still has its value.
+    assert_eq!(store.rows().len(), rows + 3);
 }
 
 #[test]

@@ -124,7 +124,7 @@ fn chains_of_one_removal_are_kept_together() {
 }
 
 #[test]
-fn a_chain_that_was_held_and_is_lost_is_asked_for_as_well() {
+fn a_chain_that_was_held_and_is_lost_returns_from_the_trash() {
     let mut scene = Scene::new();
     let [smallest, second, held] = [0, 1, 2].map(|at: usize| scene.heads[at].clone());
     let (head, tip) = (scene.heads[3].clone(), scene.tips[3].clone());
@@ -134,13 +134,9 @@ fn a_chain_that_was_held_and_is_lost_is_asked_for_as_well() {
     assert!(node.holds(&held) && node.holds(&second), "one of the chains isn't here");
     deliver(&mut node, 8, &[&smallest]);
     assert!(!node.holds(&held), "a smaller hash took its place");
-    let mut all = vec![(id(&held), 1), (id(&tip), 1)];
-    all.sort_unstable();
-    assert_eq!(chain_requests(&mut node, &tip), all);
+    assert_eq!(chain_requests(&mut node, &tip), [(id(&tip), 1)]);
     assert_eq!(replies_to(&mut node, 1, &tip), [ack(1, &[])]);
     assert_eq!(replies_to(&mut node, 2, &head), [ack(2, &[])]);
-    assert!(!node.holds(&tip), "the other isn't here again");
-    assert_eq!(replies_to(&mut node, 3, &held), [ack(3, &[])]);
     let kept = [&base, &smallest, &second, &held, &head, &tip].map(|entry| node.holds(entry));
     assert_eq!(kept, [true, false, false, true, true, true]);
 }
