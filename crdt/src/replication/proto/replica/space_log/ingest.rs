@@ -54,6 +54,8 @@ impl<B: Base> SpaceLog<B> {
         let known = self.store.known(&header.feed()).map(|known| known.authority());
         let is_other = known.is_some_and(|known| known != authority);
         match self.store.judge(&header).map_err(IngestError::Rows)? {
+            // A keep can state the authority of a feed whose first entry is missing.
+            _ if header.number() > 1 && known != Some(authority) => return Ok(Intake::Rejected),
             _ if is_other => {}
             None if self.lacks_room_for(&header.feed()) => return Ok(Intake::Rejected),
             Some(Placed::Gap) => return Ok(Intake::Rejected),
