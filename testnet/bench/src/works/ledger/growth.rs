@@ -18,7 +18,7 @@ use aether_ledger::{
 use aether_mesh::{Node, Preset};
 use anyhow::ensure;
 use futures::future::try_join_all;
-use tokio::time::sleep;
+use tokio::task::spawn_blocking;
 
 use crate::{
     process::memory,
@@ -27,6 +27,7 @@ use crate::{
 };
 
 const MAX_GROWTH: f64 = 1.5;
+const PATIENCE: Duration = Duration::from_secs(60);
 const PAYERS: u8 = 16;
 /// The payments that are submitted at once. They are few, so that there are many blocks.
 const IN_FLIGHT: usize = 64;
@@ -82,9 +83,14 @@ impl Member {
         Ok(Self { node, mempool })
     }
 
-    async fn stop(self) {
+    /// Returns once the data folder is free, which a running merge of tables can delay.
+    async fn stop(self) -> anyhow::Result<()> {
+        let ending = self.node.store().ending();
         self.mempool.group().clone().shutdown().await;
         self.node.shutdown().await;
+        drop(self);
+        ensure!(spawn_blocking(move || ending.wait(PATIENCE)).await?, "the store hasn't closed");
+        Ok(())
     }
 
     async fn fill(&self, count: u64) -> anyhow::Result<()> {
@@ -127,9 +133,7 @@ impl Member {
     ) -> anyhow::Result<(Self, [f64; 3])> {
         let mut times: [Vec<f64>; 3] = Default::default();
         for _ in 0..5 {
-            self.stop().await;
-            // The data folder is free once the last task has ended.
-            sleep(Duration::from_millis(500)).await;
+            self.stop().await?;
             let (time, member) = millis(Box::pin(Self::start(data, founder))).await?;
             times[0].push(time);
             self = member;
@@ -167,7 +171,7 @@ pub(crate) async fn measure(size: Size, report: &mut Report) -> anyhow::Result<(
         late.mempool.group().reader_from(founder.mempool.group().status().await?.height).await?;
         let (late, at_late) = late.probe(&late_data, Some(&founder)).await?;
         let resident = memory()?.resident >> 20;
-        late.stop().await;
+        late.stop().await?;
         for (node, [start, request, page]) in [("founder", at_founder), ("late", at_late)] {
             println!(
                 "{total:>8}  {node:<7} {start:>10.1} {request:>8.2} {page:>10.2} {resident:>20}"
@@ -175,7 +179,7 @@ pub(crate) async fn measure(size: Size, report: &mut Report) -> anyhow::Result<(
         }
         stages.push([at_founder, at_late]);
     }
-    founder.stop().await;
+    founder.stop().await?;
     let conditions = format!("at {last} payments, against {first}, one run");
     for (node, name) in ["founder", "late"].into_iter().enumerate() {
         for (figure, metric) in METRICS.into_iter().enumerate() {
