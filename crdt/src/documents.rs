@@ -34,7 +34,7 @@ mod receipts;
 #[cfg(feature = "net")]
 mod replace_text;
 #[cfg(feature = "net")]
-mod restoring;
+pub(crate) mod restoring;
 #[cfg(feature = "net")]
 mod synced;
 #[cfg(feature = "net")]

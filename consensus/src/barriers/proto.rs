@@ -354,7 +354,10 @@ impl<T> Barriers<T> {
             } else if self.is_cut_off(now) {
                 Freshness::CutOff
             } else if now >= first.deadline {
-                Freshness::Behind
+                // Links that come and go are no answer.
+                let round = self.rounds.iter().find(|round| round.number >= first.round);
+                let is_unanswered = round.is_some_and(|round| !round.is_answered);
+                if is_unanswered { Freshness::CutOff } else { Freshness::Behind }
             } else {
                 return self.waiting.push_front(first);
             };

@@ -86,24 +86,24 @@ impl Deletions {
         fs::read(path).unwrap_or_default().chunks_exact(Self::RECORD_LEN).filter_map(read).collect()
     }
 
-    /// Notes that these files are deleted now, and no others. Returns those that have to stay.
-    /// With `empties`, none does.
+    /// Notes that these files are deleted now, and no others. Returns those that have to stay,
+    /// which none does that was deleted by the time `emptied`.
     pub(super) fn update(
         &mut self,
         path: &Path,
         deleted: &BTreeSet<BlobId>,
         now: Wall,
-        empties: bool,
+        emptied: Wall,
     ) -> BTreeSet<BlobId> {
         let known = self.0.get_or_insert_with(|| Self::read(path));
         // A clock that was ahead mustn't make a file stay for as long.
         let since = |id| known.get(id).map_or(now, |since: &Wall| now.min(*since));
-        let since = |id| if empties { Wall::default() } else { since(id) };
+        let since = |id| Some(since(id)).filter(|since| *since > emptied).unwrap_or_default();
         let current: BTreeMap<_, _> = deleted.iter().map(|id| (*id, since(id))).collect();
         if current != *known {
             if let Err(error) = Self::write(path, &current) {
                 // A full disk must not keep the expired files from being freed.
-                tracing::warn!(file = %path.display(), %error, "failed to note deleted attachments");
+                tracing::warn!(file = %path.display(), %error, "failed to note deleted files");
             }
             *known = current;
         }
@@ -130,7 +130,9 @@ mod tests {
         let file = BTreeSet::from([BlobId::from_bytes([1; 32])]);
         let stays = |deleted: &BTreeSet<BlobId>, day: u64| {
             let now = Wall::from_millis((20_000 + day) * 86_400_000);
-            !Deletions::default().update(&folder.path().join("t"), deleted, now, false).is_empty()
+            !Deletions::default()
+                .update(&folder.path().join("t"), deleted, now, Wall::default())
+                .is_empty()
         };
         assert!(stays(&file, 0) && stays(&file, 29));
         assert!(!stays(&BTreeSet::new(), 29));

@@ -21,9 +21,11 @@ use super::{
 };
 use crate::{
     log::proto::{
+        entry::AccessOp,
         id::SpaceId,
         rows::Overlay,
         store::{self, EntryStore},
+        time::Wall,
     },
     replication::{SpaceEvent, SpaceShared, SpaceSnapshot, WriteFailed, wall},
 };
@@ -205,7 +207,7 @@ impl Files {
         })?;
         let wanted = wanted.map(|hasher| hasher.finish());
         if unnamed.is_empty() {
-            self.note_deleted(&unnamed, empties);
+            self.note_deleted(&unnamed, Wall::default());
         }
         if unnamed.is_empty() || !record::is_whole(&rows, &self.space().feeds)? {
             return Ok(Swept { wanted, is_done: true, has_trash: false });
@@ -220,12 +222,12 @@ impl Files {
     }
 
     /// Returns those of a private space's deleted files that have to stay.
-    fn note_deleted(&self, deleted: &BTreeSet<BlobId>, empties: bool) -> BTreeSet<BlobId> {
+    fn note_deleted(&self, deleted: &BTreeSet<BlobId>, emptied: Wall) -> BTreeSet<BlobId> {
         if !self.space().genesis.is_private() {
             return BTreeSet::new();
         }
         let path = self.disk().deletions(self.id());
-        lock(&self.followed.deletions).update(&path, deleted, wall(), empties)
+        lock(&self.followed.deletions).update(&path, deleted, wall(), emptied)
     }
 
     /// Takes the files that are in the trash out of `unnamed`. Returns whether there were any.
@@ -247,7 +249,15 @@ impl Files {
         for id in unnamed.iter() {
             deleted.extend(namings.may_return(store, *id)?.then_some(*id));
         }
-        for id in self.note_deleted(&deleted, empties) {
+        // A compaction may have to leave the entry that named a file.
+        let mut emptied = if empties { Wall::from_millis(u64::MAX) } else { Wall::default() };
+        for header in store.operations().take_while(|_| !deleted.is_empty()) {
+            let header = header?;
+            if matches!(header.access(), Some(AccessOp::Discard { .. })) {
+                emptied = emptied.max(header.time().wall());
+            }
+        }
+        for id in self.note_deleted(&deleted, emptied) {
             unnamed.remove(&id);
         }
         Ok(unnamed.len() < before)

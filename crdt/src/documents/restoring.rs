@@ -25,6 +25,18 @@ use crate::{
     replication::{Request, Space, wall},
 };
 
+/// What became of a document that was to be restored.
+pub(crate) enum Outcome {
+    /// The document of this name got the content.
+    Written(String),
+    /// A document has the content already.
+    Same,
+    /// The device began the document in that time, so there is no earlier content.
+    Recent,
+    /// Both of its names have other content.
+    Taken,
+}
+
 /// The part of a document's history that comes back.
 struct Before {
     heads: Vec<ChangeHash>,
@@ -61,20 +73,18 @@ fn before(all: &[history::Revision], undone: Option<(PublicKey, Wall)>) -> Befor
 impl Space {
     /// Writes a document's content again, as it was before a device's edits since a time. It goes
     /// to a document beside it if it would replace another author's edits.
-    ///
-    /// Returns the name of the document that got the content, or `None` if none needed it.
     pub(crate) async fn restore_document(
         &self,
         record: Record,
         undone: Option<(PublicKey, Wall)>,
-    ) -> Result<Option<String>, ChangeError> {
+    ) -> Result<Outcome, ChangeError> {
         let name = record.name.clone();
         let unknown = || DocumentError::UnknownTemplate { name: name.clone() };
         let template = names::template_of(&record).ok_or_else(unknown)?;
         let Some((copies, content, may_replace)) =
             self.read_before(&record, &template, undone).await?
         else {
-            return Ok(None);
+            return Ok(Outcome::Recent);
         };
         let own = match may_replace {
             true => Document::of_record(self.clone(), record, template.clone()),
@@ -85,7 +95,7 @@ impl Space {
         for (target, mut copy) in [own, beside].into_iter().zip(copies) {
             let is_own = target.name() == name;
             if target.content().await? == content {
-                return Ok(None);
+                return Ok(Outcome::Same);
             }
             let is_free = (is_own && may_replace) || target.history().await?.is_empty();
             if !is_free {
@@ -93,13 +103,13 @@ impl Space {
             }
             let part = move |edit: &mut Edit<'_>| copy.step(edit).map(|()| copy.is_done());
             match target.commit_in_parts(part).await {
-                Ok(()) => return Ok(Some(target.name().to_owned())),
+                Ok(()) => return Ok(Outcome::Written(target.name().to_owned())),
                 // The document may have no room for its content once more.
                 Err(error @ ChangeError::Edit(_)) => failure = Some(error),
                 Err(error) => return Err(error),
             }
         }
-        failure.map_or(Ok(None), Err)
+        failure.map_or(Ok(Outcome::Taken), Err)
     }
 
     /// Returns two copies of that version, its content, and whether it may replace the document's.
@@ -119,11 +129,14 @@ impl Space {
         };
         let read = move |space: &Self| {
             let all = history::read(space, &context.collection, &context.template)?;
-            let Before { heads, has_later_edits } = before(&all, undone);
+            let is_deleted = directory::is_deleted(space.storage(), &context.collection)?;
+            let Before { heads, has_later_edits } = match before(&all, undone) {
+                found if found.heads.is_empty() && is_deleted => before(&all, None),
+                found => found,
+            };
             if heads.is_empty() {
                 return Ok(None);
             }
-            let is_deleted = directory::is_deleted(space.storage(), &context.collection)?;
             let read = |view: &View<'_>| -> Result<_, ViewError> {
                 Ok(([Copy::exact(view)?, Copy::exact(view)?], view.content(ObjId::Root)?))
             };

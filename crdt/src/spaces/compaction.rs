@@ -120,6 +120,7 @@ impl Space {
                 self.unlist_deleted().await?;
                 // A failure is among the attachments' warnings, and is retried.
                 let _ = self.attachments().sweep().await;
+                let _ = self.attachments().empty_trash().await;
             }
             let writer = self.request(|space, reply| Request::Writer { space, reply }).await;
             let own = writer.flatten().map(|writer| writer.feed);

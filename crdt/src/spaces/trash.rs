@@ -2,22 +2,37 @@
 
 mod reading;
 
-use std::{error::Error, time::SystemTime};
+use std::{
+    error::Error,
+    time::{Duration, SystemTime},
+};
 
 use aether_core::PublicKey;
 use aether_mesh::{PeerId, identity};
 use aether_store::ReadError;
 use futures::future::BoxFuture;
 
-use self::reading::{Lost, Selection};
+use self::reading::{Lost, RESTORED};
 use crate::{
-    documents::ChangeError,
-    log::proto::time::Wall,
-    replication::{Space, WriteFailed, proto::replica::RevokedChain},
+    documents::{ChangeError, restoring::Outcome},
+    log::proto::{
+        directory,
+        id::EntryId,
+        map::{Action, Edit},
+        store::losses::Selection,
+        time::Wall,
+    },
+    replication::{
+        Space, WriteFailed,
+        proto::replica::{Replica, RevokedChain},
+    },
 };
 
 /// The number of values that are restored in one commit.
 const BATCH: usize = 64;
+/// How long a restoration waits for revoked writes to arrive, and how often it looks.
+const PATIENCE: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// What a [`TrashItem`] is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +86,8 @@ pub struct Restored {
     pub revoked: u64,
     /// The keys and names that were left as they are, because another node has written them since.
     pub overwritten: Vec<String>,
+    /// The documents that were left as they are, because the device began them in that time.
+    pub recent: Vec<String>,
     /// The files whose content is on no running node. They may be restored later.
     pub unavailable: Vec<String>,
 }
@@ -157,7 +174,8 @@ impl Trash {
     }
 
     /// Restores one item. A value or file replaces what its name has now. A document returns under
-    /// its name, or as `NAME (restored)` if that is taken.
+    /// its name, or as `NAME (restored)` if that is taken. For revoked writes that another node
+    /// has, the call waits up to 30 seconds.
     pub fn restore<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Restored>> {
         Box::pin(async move {
             let id = id.trim().to_lowercase();
@@ -165,6 +183,8 @@ impl Trash {
             if let Some(chain) = chains.find(|chain| reading::of_chain(chain).id == id) {
                 let tips = vec![chain.tip];
                 self.space.write(move |replica, now, token| replica.keep(now, token, tips)).await?;
+                // They count whenever they arrive.
+                let _ = tokio::time::timeout(PATIENCE, self.arrival(chain.tip.entry)).await;
                 return Ok(Restored { revoked: chain.entries, ..Restored::default() });
             }
             self.write(self.read(move |reader| reader.find(id)).await?, None).await
@@ -173,10 +193,11 @@ impl Trash {
 
     /// Undoes what a device has deleted, replaced or edited since a time, by its own clock.
     ///
-    /// Each key and file gets back what it had before, unless another node has written it since. A
-    /// document gets back its content, or a copy named `NAME (restored)` does if another node has
-    /// edited on top. What the device has added stays, and so do its revoked writes in the trash.
-    /// Repeating the call changes nothing more.
+    /// Each key and file gets back what it had before, or else the first value that the device gave
+    /// it. That isn't so if another node has written it since. A document gets back its content, or
+    /// a copy named `NAME (restored)` does if another node has edited on top. What the device has
+    /// added stays, and so do its revoked writes in the trash. Repeating the call changes nothing
+    /// more, and repeating it with a better time corrects the keys and files.
     pub fn undo(&self, device: PeerId, since: SystemTime) -> BoxFuture<'_, Result<Restored>> {
         Box::pin(async move {
             let selection = self.clone().of(device).since(since).selection()?;
@@ -199,6 +220,19 @@ impl Trash {
         let since = self.since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let since = Wall::from_millis(since.as_millis().try_into().unwrap_or(u64::MAX));
         Ok(Selection { device: self.device.map(key).transpose()?, since })
+    }
+
+    /// Waits until reads show an entry.
+    async fn arrival(&self, entry: EntryId) {
+        let is_missing = move |replica: &mut Replica<_>, _| {
+            let store = replica.book();
+            !matches!(store.position(&entry), Ok(Some(at)) if at <= replica.synced())
+                || !store.stale().is_empty()
+                || !replica.is_synced()
+        };
+        while self.space.visit(is_missing).await == Some(true) {
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     async fn chains(&self) -> Result<Vec<RevokedChain>> {
@@ -229,10 +263,21 @@ impl Trash {
         restored.unavailable = self.space.attachments().restore(files).await.map_err(content)?;
         restored.files = (count - restored.unavailable.len()) as u64;
         for record in documents {
+            let (name, collection) = (record.name.clone(), record.collection());
             match self.space.restore_document(record, undone).await {
-                Ok(name) => restored.documents.extend(name),
+                Ok(Outcome::Written(name)) => restored.documents.push(name),
+                Ok(Outcome::Same) => continue,
+                Ok(Outcome::Recent) => restored.recent.push(name),
+                Ok(Outcome::Taken) => {
+                    restored.overwritten.push(name);
+                    continue;
+                }
                 Err(ChangeError::Write(failed)) => return Err(failed.into()),
                 Err(error) => return Err(content(error)),
+            }
+            if directory::is_deleted(self.space.storage(), &collection)? {
+                let mark = Edit::new(*RESTORED, &collection.id()[..], Action::Put(Vec::new()));
+                self.space.edit(mark.into_iter().collect()).await?;
             }
         }
         Ok(restored)

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `json_cases` | generated JSON values for tests |
 //! | `users` | who makes a request, and who made an edit |
+//! | `rosters` | the guests that each node has named in a space |
 //! | `spaces` | replicated state that converges, and its maps |
 //! | `documents` | texts and presence in spaces |
 //! | `attachments` | files in spaces |

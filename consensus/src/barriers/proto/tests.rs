@@ -155,6 +155,16 @@ fn only_the_start_of_an_outage_waits_and_a_late_answer_ends_it() {
 }
 
 #[test]
+fn links_that_come_and_go_do_not_hide_an_outage() {
+    let mut member = Member::new(FOLLOWER, Reach::Nobody);
+    member.enter();
+    member.wait(MAX_WAIT / 2);
+    member.reach = Reach::Quorum;
+    member.poll();
+    assert_eq!(member.wait(MAX_WAIT / 2).pop(), Some(Done((), CutOff)));
+}
+
+#[test]
 fn rounds_that_wait_for_a_block_do_not_hide_an_outage() {
     let mut member = Member::new(FOLLOWER, Reach::Quorum);
     for _ in 0..MAX_ROUNDS {

@@ -7,7 +7,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use aether_core::PublicKey;
 use aether_mesh::identity::peer_id;
 
 use super::{Result, TrashError, TrashItem, TrashKind};
@@ -22,36 +21,25 @@ use crate::{
         rows::Overlay,
         store::{
             self, EntryStore,
-            losses::{Act, Loss, Losses},
+            losses::{Act, Loss, Losses, Selection},
         },
-        time::Wall,
     },
     replication::{Space, SpaceSnapshot, WriteFailed, proto::replica::RevokedChain},
 };
 
 static FILES: LazyLock<Collection> = LazyLock::new(|| Collection::new(Kind::Map, NAMES_MAP));
+/// The ids of the deleted documents whose content is back.
+pub(super) static RESTORED: LazyLock<Collection> =
+    LazyLock::new(|| Collection::new(Kind::Map, "aether restored"));
 /// The collections in which the library and the node keep their own records.
 static HIDDEN: LazyLock<Vec<Collection>> = LazyLock::new(|| {
-    let maps = ["authors", "bylines", "guests", "people", "replays"];
+    let maps = ["authors", "bylines", "guests", "people", "replays", "restored"];
     let maps = maps.map(|name| Collection::new(Kind::Map, &format!("aether {name}")));
     [*DELETED, *DOCUMENTS, *KEPT_FILES, *MAPS, *MAP_WRITERS, *RECORDS]
         .into_iter()
         .chain(maps)
         .collect()
 });
-
-/// The acts that a user asks about.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Selection {
-    pub(super) device: Option<PublicKey>,
-    pub(super) since: Wall,
-}
-
-impl Selection {
-    fn has(&self, act: &Act) -> bool {
-        act.time >= self.since && self.device.is_none_or(|device| device == act.author)
-    }
-}
 
 /// What is to be restored.
 pub(super) struct Lost {
@@ -113,7 +101,7 @@ impl Reader {
         let feeds = self.0.catalog().feeds().iter();
         let leases = feeds.map(|known| Collection::new(Kind::Register, &leases_name(&known.id())));
         let hidden: BTreeSet<_> = leases.chain(HIDDEN.iter().copied()).collect();
-        Ok(Losses::read(&self.0, |of| hidden.contains(of), |act| selection.has(act))?)
+        Ok(Losses::read(&self.0, |of| hidden.contains(of), selection)?)
     }
 
     /// Returns a document's record, if that and a change of it are left.
@@ -130,7 +118,7 @@ impl Reader {
     }
 
     pub(super) fn list(&self, selection: Selection, limit: usize) -> Result<Vec<TrashItem>> {
-        let mut losses = self.losses(selection)?;
+        let losses = self.losses(selection)?;
         let mut names = BTreeMap::new();
         for row in map::scan(&MAPS, Keys::All, self.0.rows()) {
             let name = String::from_utf8_lossy(&row?.0).into_owned();
@@ -138,12 +126,16 @@ impl Reader {
         }
         let mut items = Vec::new();
         for (document, by) in &losses.deleted {
+            if map::scan(&RESTORED, Keys::Prefix(document), self.0.rows()).next().is_some() {
+                continue;
+            }
             let record = self.record(&losses, document)?;
             items
                 .extend(record.map(|record| item(document, TrashKind::Document, record.name, *by)));
         }
-        losses.values.sort_by_key(|loss| Reverse((loss.by.time, loss.value.location)));
-        for Loss { value, collection, by, is_replaced, .. } in losses.values.iter().take(limit) {
+        let mut values: Vec<_> = losses.values().collect();
+        values.sort_by_key(|loss| Reverse((loss.by.time, loss.value.location)));
+        for Loss { value, collection, by, is_replaced, .. } in values.iter().take(limit) {
             let Some(op) = self.0.op_at(value.location)? else { continue };
             let bytes = if let Change::Put(bytes) = op.change() { &bytes[..] } else { &[] };
             let mut found = item(&value.id(), TrashKind::Value, name_of(&op), *by);
@@ -164,8 +156,8 @@ impl Reader {
 
     pub(super) fn find(self, id: String) -> Result<Lost> {
         let losses = self.losses(Selection::default())?;
-        let values = losses.values.iter().filter(|loss| hex(&loss.value.id()) == id);
-        let values: Vec<_> = values.take(1).copied().collect();
+        let values = losses.values().filter(|loss| hex(&loss.value.id()) == id);
+        let values: Vec<_> = values.take(1).collect();
         let mut documents = Vec::new();
         for document in losses.deleted.keys().filter(|document| hex(&document[..8]) == id) {
             documents.extend(self.record(&losses, document)?);
@@ -178,7 +170,7 @@ impl Reader {
 
     pub(super) fn into_undo(self, selection: Selection) -> Result<Lost> {
         let losses = self.losses(selection)?;
-        let (values, overwritten) = losses.to_undo(|act| selection.has(act));
+        let (values, overwritten) = losses.to_undo();
         let mut documents = Vec::new();
         for id in losses.deleted.keys().copied().chain(losses.edited.iter().copied()) {
             let Some(record) = self.record(&losses, &id)? else { continue };

@@ -18,11 +18,13 @@ async fn content(space: &Space, document: &str) -> Content {
     space.document(document).content().await.unwrap()
 }
 
-/// Returns a time after all earlier writes.
+/// Returns a time between all earlier and all later writes.
 #[expect(clippy::disallowed_methods, reason = "entries are dated by the real clock")]
 async fn moment() -> SystemTime {
-    tokio::time::sleep(Duration::from_millis(5)).await;
-    SystemTime::now()
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let now = SystemTime::now();
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    now
 }
 
 #[tokio::test]
@@ -126,8 +128,69 @@ async fn what_only_a_keeper_had_of_an_expelled_member_is_restored_with_its_files
     let item = trash.revoked().await.unwrap().remove(0);
     assert_eq!((item.device, item.holder), (friend.id(), Some(keeper.id())));
     trash.restore(&item.id).await.unwrap();
-    read(&album, "note").await;
-    until("the name arrives", async || album.attachments().get("photo").unwrap().is_some()).await;
+    assert!(has(&album, "note"));
     assert_eq!(album.attachments().read("photo").await.unwrap(), "pixels");
     assert_eq!(album.role_of(&friend.id()).await, None);
+}
+
+#[tokio::test]
+async fn too_early_a_time_brings_back_first_values_and_a_better_one_corrects_them() {
+    let (laptop, words) = person("Ada").await;
+    let stolen = laptop.create("diary").await;
+    let phone = laptop.link(&words, NodeKind::Device, "phone").await;
+    let diary = phone.space("diary").await;
+    let count = |space: &Space| space.register::<u32>("count");
+    count(&stolen).set(&1).await.unwrap();
+    count(&stolen).set(&2).await.unwrap();
+    stolen.attachments().put("photo", "image/png", "pixels").await.unwrap();
+    for name in ["deleted", "edited"] {
+        set_title(&stolen, name, "trip").await;
+    }
+    let plan = content(&stolen, "edited").await;
+    deliver(&stolen, 1).await;
+    let theft = moment().await;
+    count(&stolen).set(&666).await.unwrap();
+    stolen.attachments().remove("photo").await.unwrap();
+    stolen.delete_document("deleted").await.unwrap();
+    set_title(&stolen, "edited", "junk").await;
+    deliver(&stolen, 1).await;
+
+    let restored = diary.trash().undo(laptop.id(), SystemTime::UNIX_EPOCH).await.unwrap();
+    assert_eq!((restored.files, count(&diary).get().unwrap()), (1, Some(1)));
+    assert_eq!([restored.documents, restored.recent], [["deleted"], ["edited"]]);
+    let listed = diary.trash().list(10).await.unwrap();
+    assert!(listed.iter().all(|item| item.kind == TrashKind::Value), "{listed:?}");
+    diary.trash().undo(laptop.id(), theft).await.unwrap();
+    assert_eq!(count(&diary).get().unwrap(), Some(2));
+    assert_eq!(
+        [content(&diary, "deleted").await, content(&diary, "edited").await],
+        [plan.clone(), plan]
+    );
+}
+
+#[tokio::test]
+async fn a_compaction_frees_a_deleted_file_whose_entry_has_to_stay() {
+    let [device, keeper] = [Device::new().await, Device::new().await];
+    let space = device.create("album").await;
+    space.grant_keeper(&keeper.id()).await.unwrap();
+    let kept = keeper.join(&space).await.attachments();
+    let files = space.attachments();
+    let names = Vec::from_iter((0..8).map(|number| number.to_string()));
+    let puts = || names.iter().map(|name| files.put(name, "text/plain", name.clone()));
+    futures::future::try_join_all(puts()).await.unwrap();
+    deliver(&space, 1).await;
+    let before = moment().await;
+    for name in &names {
+        files.remove(name).await.unwrap();
+    }
+    // The restored names share one entry.
+    space.trash().undo(device.id(), before).await.unwrap();
+    files.remove("0").await.unwrap();
+    deliver(&space, 1).await;
+    kept.sweep().await.unwrap();
+    moment().await;
+    space.compact(|_| {}).await.unwrap();
+    for files in [files, kept] {
+        until("it is freed", async || files.status().await.unwrap().stored == 7 * 4096).await;
+    }
 }

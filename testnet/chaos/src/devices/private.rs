@@ -112,7 +112,8 @@ impl Devices {
         self.count("restores from the trash");
         self.meet()?;
         let since = date();
-        let (api, thief) = (self.machines[ADMIN].api, &self.machines[ADMIN].peer);
+        let api = self.machines[ADMIN].api;
+        let thief = &self.machines[ADMIN].peer;
         for item in notes::read(api, true)?.items {
             if !matches!(item, Item::Letter(_)) {
                 notes::write(api, Write::Remove(item))?;

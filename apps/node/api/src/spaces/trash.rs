@@ -63,6 +63,8 @@ pub struct SpaceRestored {
     pub revoked: u64,
     /// The keys and names that were left as they are, because another node has written them since.
     pub overwritten: Vec<String>,
+    /// The documents that were left as they are, because the device began them in that time.
+    pub recent: Vec<String>,
     /// The files whose content is on no running node.
     pub unavailable: Vec<String>,
     #[doc(hidden)]

@@ -10,6 +10,7 @@ const SIZES: &[(&str, &str)] = &[
     ("blobs.quota", "leaves no room for blobs"),
     ("attachments.quota", "leaves no room for files"),
     ("attachments.space_quota", "leaves no room for files"),
+    ("attachments.person_quota", "leaves no room for files"),
     ("keeper.space_quota", "leaves no room for entries"),
     ("cdn.memory", "leaves no memory for the cache"),
     ("cdn.disk", "leaves no disk space for the cache"),

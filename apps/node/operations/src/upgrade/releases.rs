@@ -139,7 +139,8 @@ pub const RELEASES: &[Release] = &[
         has_new_rules: true,
         lacks_settings: &["attachments.person_quota"],
         avoid: &[
-            "expelling members of spaces: if a node keeps their writes, that release can't open the space",
+            "expelling members of spaces: if a node keeps their writes, that release can't open \
+             the space",
         ],
     },
 ];

@@ -35,7 +35,8 @@ pub enum Person {
     Remove {
         /// Its name or peer id
         node: String,
-        /// Don't sync with a keeper first; the device's writes that this one lacks are then lost
+        /// Don't sync with a keeper first; the device's writes that only a keeper has then go to
+        /// the trash
         #[arg(long)]
         force: bool,
         #[command(flatten)]

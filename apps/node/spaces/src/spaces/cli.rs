@@ -432,6 +432,9 @@ pub struct TrashArgs {
     /// Free the deleted files and revoked writes on this node; this cannot be undone
     #[arg(long, conflicts_with_all = ["device", "since", "limit"])]
     pub empty: bool,
+    /// Don't ask for confirmation
+    #[arg(long, requires = "empty")]
+    pub yes: bool,
     #[command(flatten)]
     pub remote: Remote,
 }
@@ -442,7 +445,8 @@ pub struct RestoreArgs {
     /// The space's id or name
     pub space: String,
     /// The item's id, as `trash` lists it
-    #[arg(value_parser = hex_id, required_unless_present = "device", conflicts_with_all = ["device", "since"])]
+    #[arg(value_parser = hex_id, required_unless_present_any = ["device", "since"])]
+    #[arg(conflicts_with_all = ["device", "since"])]
     pub item: Option<String>,
     /// Undo what this device did; its name or id
     #[arg(long, value_parser = member, requires = "since")]
@@ -459,7 +463,7 @@ fn since(text: &str) -> Result<String, String> {
     if let Ok(moment) = text.trim().parse::<jiff::Timestamp>() {
         return Ok(moment.to_string());
     }
-    if text.contains([':', '-', '/']) {
+    if text.matches(['-', '/']).count() > 1 {
         return Err("expected a time with its zone, such as 2027-01-03T14:00+01:00, or how long \
                     ago, such as 2d"
             .to_owned());

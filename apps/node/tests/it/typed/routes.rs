@@ -8,8 +8,8 @@ use super::ok;
 use crate::support::{Node, http};
 
 /// The parameters that are ids, alone or instead of a name.
-const IDS: &str = "address after allow at base chain fees_to from group id invite job ledger map \
-                   node of peer person since slot space to";
+const IDS: &str = "address after allow at base chain device fees_to from group id invite job \
+                   ledger map node of peer person since slot space to";
 /// The parameters that are taken letter by letter, or have a grammar of their own.
 const TEXTS: &str = "app before client_id consent consumer document endpoint grant guest host key \
                      media_type name owner page partner path pin pipeline prefix project queue \

@@ -33,6 +33,19 @@ pub(crate) struct Act {
     pub(crate) author: PublicKey,
 }
 
+/// The acts that a user asks about.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Selection {
+    pub(crate) device: Option<PublicKey>,
+    pub(crate) since: Wall,
+}
+
+impl Selection {
+    fn has(&self, act: &Act) -> bool {
+        act.time >= self.since && self.device.is_none_or(|device| device == act.author)
+    }
+}
+
 /// Where an operation is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Location {
@@ -57,7 +70,7 @@ impl Value {
     }
 }
 
-/// A value that was deleted or replaced, and that its key doesn't have again.
+/// A value that was deleted or replaced.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Loss {
     pub(crate) value: Value,
@@ -67,16 +80,20 @@ pub(crate) struct Loss {
     key: Fingerprint,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Key {
     live: Vec<Value>,
-    last: Act,
+    /// Whether the last write was asked for, or has restored what the selected device took.
+    may_be_undone: bool,
+    /// The values that the selected device has taken at any time.
+    taken: BTreeSet<Fingerprint>,
 }
 
 /// What a space has lost to the acts that were asked for.
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
-    pub(crate) values: Vec<Loss>,
+    selection: Selection,
+    values: Vec<Loss>,
     /// The documents that those acts have deleted, and those that they have edited.
     pub(crate) deleted: BTreeMap<[u8; 16], Act>,
     pub(crate) edited: BTreeSet<[u8; 16]>,
@@ -88,13 +105,13 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Reads the log. `is_hidden` leaves out collections, and `is_asked` selects acts.
+    /// Reads the log. `is_hidden` leaves out collections.
     pub(crate) fn read<R: Rows>(
         store: &EntryStore<R>,
         is_hidden: impl Fn(&Collection) -> bool,
-        is_asked: impl Fn(&Act) -> bool,
+        selection: Selection,
     ) -> Result<Self, R::Error> {
-        let mut losses = Self::default();
+        let mut losses = Self { selection, ..Self::default() };
         let mut latest: BTreeMap<PublicKey, Wall> = BTreeMap::new();
         for found in store.order(Position::ZERO) {
             let (at, local, tip) = found?;
@@ -106,22 +123,29 @@ impl Losses {
             let time = latest.entry(author).or_default();
             *time = entry.header().time().wall().max(*time);
             let act = Act { time: *time, author };
-            losses.note_documents(&entry, at, act, is_asked(&act));
+            losses.note_documents(&entry, at, act);
             for (dot, collection, op) in map_ops(&entry).filter(|(_, of, _)| !is_hidden(of)) {
-                for early in losses.apply(*collection, &op, (dot, at, act), &is_asked) {
+                for early in losses.apply(*collection, &op, (dot, at, act)) {
                     if !store.has_dot_before(&early, at)? {
                         losses.removed.insert(early, (act, *op.change() != Change::Remove));
                     }
                 }
             }
         }
-        let Self { values, keys, .. } = &mut losses;
-        values
-            .retain(|loss| keys[&loss.key].live.iter().all(|of| of.content != loss.value.content));
         Ok(losses)
     }
 
-    fn note_documents(&mut self, entry: &Entry, at: Position, act: Act, is_asked: bool) {
+    /// Returns the lost values that their keys don't have again.
+    pub(crate) fn values(&self) -> impl Iterator<Item = Loss> {
+        self.values.iter().filter(|loss| !self.is_back(loss)).copied()
+    }
+
+    fn is_back(&self, loss: &Loss) -> bool {
+        self.keys[&loss.key].live.iter().any(|live| live.content == loss.value.content)
+    }
+
+    fn note_documents(&mut self, entry: &Entry, at: Position, act: Act) {
+        let is_asked = self.selection.has(&act);
         self.edited.extend(documents::of(entry).filter(|_| is_asked).map(|of| *of.id()));
         for (dot, collection, op) in map_ops(entry) {
             let (Change::Put(_), Some(document)) = (op.change(), op.key().last_chunk()) else {
@@ -141,15 +165,15 @@ impl Losses {
         collection: Collection,
         op: &Op,
         (dot, at, act): (Dot, Position, Act),
-        is_asked: impl Fn(&Act) -> bool,
     ) -> Vec<Dot> {
         let id = fingerprint(&[collection.id(), &[collection.kind().to_byte()], op.key()]);
-        let key = self.keys.entry(id).or_insert(Key { live: Vec::new(), last: act });
+        let key = self.keys.entry(id).or_default();
         let is_absent = |dot: &&Dot| key.live.iter().all(|value| value.dot != **dot);
         let absent = op.over().iter().filter(is_absent).copied().collect();
-        let mut lose = |value, by: Act, is_replaced| {
+        let mut lose = |value: Value, by: Act, is_replaced| {
             let loss = Loss { value, collection, by, is_replaced, key: id };
-            self.values.extend(is_asked(&by).then_some(loss));
+            self.values.extend(self.selection.has(&by).then_some(loss));
+            key.taken.extend((self.selection.device == Some(by.author)).then_some(value.content));
         };
         let is_over =
             |value: &mut Value| value.dot.feed == dot.feed || op.over().contains(&value.dot);
@@ -164,7 +188,7 @@ impl Losses {
             Change::Put(value) => fingerprint(&[value]),
             Change::Count(total) => fingerprint(&[&total.to_be_bytes()]),
             Change::Remove => {
-                key.last = act;
+                key.may_be_undone = self.selection.has(&act);
                 return absent;
             }
         };
@@ -174,27 +198,30 @@ impl Losses {
             Some((by, is_replaced)) => lose(value, by, is_replaced),
             None => {
                 key.live.push(value);
-                key.last = act;
+                key.may_be_undone = self.selection.has(&act) || key.taken.contains(&content);
             }
         }
         absent
     }
 
     /// Returns what undoes the acts that were asked for: for each key, the latest value that they
-    /// took from others. The second list has the losses at keys that others have written since.
-    pub(crate) fn to_undo(&self, is_asked: impl Fn(&Act) -> bool) -> (Vec<Loss>, Vec<Loss>) {
-        let mut latest = BTreeMap::new();
-        for loss in self.values.iter().filter(|loss| !is_asked(&loss.value.written)) {
+    /// took from others, or else their own first one. The second list has the losses at keys that
+    /// others have written since.
+    pub(crate) fn to_undo(&self) -> (Vec<Loss>, Vec<Loss>) {
+        let is_asked = |value: &Value| self.selection.has(&value.written);
+        let mut chosen = BTreeMap::new();
+        for loss in &self.values {
             // A counter has a total for each feed, and all of them come back.
             let share = (loss.collection.kind() == Kind::Counter).then_some(loss.value.dot.feed);
-            let known = latest.entry((loss.key, share)).or_insert(*loss);
-            if loss.value.written >= known.value.written {
+            let known = chosen.entry((loss.key, share)).or_insert(*loss);
+            let is_later = is_asked(&known.value) || loss.value.written >= known.value.written;
+            if is_later && !is_asked(&loss.value) {
                 *known = *loss;
             }
         }
-        latest.into_values().partition(|loss| {
-            let Key { live, last } = &self.keys[&loss.key];
-            is_asked(last) && live.iter().all(|value| is_asked(&value.written))
+        chosen.into_values().filter(|loss| !self.is_back(loss)).partition(|loss| {
+            let Key { live, may_be_undone, taken } = &self.keys[&loss.key];
+            *may_be_undone && live.iter().all(|of| is_asked(of) || taken.contains(&of.content))
         })
     }
 }

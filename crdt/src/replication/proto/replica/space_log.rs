@@ -71,7 +71,8 @@ pub(super) struct SpaceLog<B: Base> {
     incarnations: Incarnations,
     /// The pins last applied to the feeds of removed authors.
     pinned: BTreeMap<FeedId, Pinned>,
-    /// Entries that a removal or a keep names, but that are still missing along with some of their ancestors.
+    /// Entries that a removal or a keep names, but that are still missing along with some of their
+    /// ancestors.
     awaited: BTreeSet<EntryId>,
     /// The next entry expected for each of those chains.
     staging: BTreeMap<EntryId, ChainFetch>,

@@ -286,7 +286,8 @@ pub enum Warning {
         /// The peer.
         peer: PublicKey,
     },
-    /// A removal revoked more entries than this node keeps. The trash takes all, so it isn't issued.
+    /// A removal revoked more entries than this node keeps. The trash takes all, so no replica
+    /// issues this.
     RevokedTooMuch {
         /// The author of entries that weren't kept.
         author: PublicKey,

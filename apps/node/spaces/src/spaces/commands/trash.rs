@@ -64,7 +64,15 @@ fn what(item: &SpaceTrashItem) -> String {
 pub(super) async fn list(common: &Common, args: &TrashArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.remote)?;
     if args.empty {
-        return node.explain(node.client.empty_space_trash(&args.space).await);
+        if !args.yes {
+            super::confirm(&args.space, "This deletes what the node has in the space's trash.")?;
+        }
+        node.explain(node.client.empty_space_trash(&args.space).await)?;
+        output::note(
+            "freed the deleted files and revoked writes on this node; the list stays, and other \
+             nodes keep theirs, until `aether space compact`",
+        );
+        return Ok(());
     }
     let device = device(&node, &args.space, args.device.as_ref()).await?;
     let items =
@@ -126,17 +134,31 @@ pub(super) async fn restore(common: &Common, args: RestoreArgs) -> anyhow::Resul
         Output::Json => output::json(&restored)?,
         Output::Table => output::line(&summary(&restored))?,
     }
-    let SpaceRestored { mut documents, overwritten, unavailable, .. } = restored;
+    let SpaceRestored { mut documents, overwritten, recent, unavailable, .. } = restored;
     documents.retain(|name| name.ends_with(" (restored)"));
     if !documents.is_empty() {
         output::note(&format!("so that later edits stay, see the copies: {}", some(&documents)));
     }
     if !overwritten.is_empty() {
+        let names = some(&overwritten);
+        output::note(&format!("left as they are, since another device has written them: {names}"));
+    }
+    if !recent.is_empty() {
         output::note(&format!(
-            "{} stay in the trash, because another device has written them since: {}",
-            overwritten.len(),
-            some(&overwritten)
+            "left as they are, since the device began these documents in that time: {}; to undo \
+             edits, find their time with `aether doc history`, and give that to --since",
+            some(&recent)
         ));
+    }
+    if let Some(device) = &device {
+        let first = node.client.space_trash(&args.space, Some(device), None, MAX_NAMED).await;
+        for item in first.unwrap_or_default().iter().filter(|item| item.kind == "revoked") {
+            output::note(&format!(
+                "its {} revoked writes stay in the trash; to let them count, restore the item {}",
+                item.size,
+                sanitize(&item.id)
+            ));
+        }
     }
     ensure!(
         unavailable.is_empty(),

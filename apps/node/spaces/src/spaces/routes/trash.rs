@@ -81,7 +81,7 @@ pub(super) async fn restore(
         (None, Some(device), Some(since)) => trash.undo(device, time(since)?).await,
         _ => return Err(invalid("give either `item`, or both `device` and `since`".to_owned())),
     };
-    let Restored { values, files, documents, revoked, overwritten, unavailable, .. } =
+    let Restored { values, files, documents, revoked, overwritten, recent, unavailable, .. } =
         restored.map_err(problem)?;
     let _non_exhaustive = ();
     Ok(Json(SpaceRestored {
@@ -90,6 +90,7 @@ pub(super) async fn restore(
         documents,
         revoked,
         overwritten,
+        recent,
         unavailable,
         _non_exhaustive,
     }))

@@ -1,4 +1,5 @@
-//! Getting back chains that aren't retained, from peers or the trash: rules 13 and 14 of the [replica](super::super).
+//! Getting back chains that aren't retained, from peers or the trash: rules 13 and 14 of the
+//! [replica](super::super).
 
 use std::collections::{BTreeMap, BTreeSet};
 
