@@ -173,6 +173,12 @@ impl<'a> Host<'a> {
             })
     }
 
+    /// Collects all application rows with this key prefix into memory, in ascending order.
+    pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        let found = ReadRows::scan(self, &row_key(prefix));
+        found.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect()
+    }
+
     /// Sets a row. A key of more than 1,023 bytes, or a value above 256 MiB, refuses the call.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
         self.note_write(key);

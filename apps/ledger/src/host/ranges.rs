@@ -12,12 +12,6 @@ use aether_ledger_client::{internal::APP_ROWS, row_key};
 use super::Host;
 
 impl Host<'_> {
-    /// Collects all application rows with this key prefix into memory, in ascending order.
-    pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let found = ReadRows::scan(self, &row_key(prefix));
-        found.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect()
-    }
-
     /// Iterates over the application's rows in a range of keys, in ascending order. It reads them
     /// as needed, so the first row of a long queue costs no more than that of a short one.
     ///
