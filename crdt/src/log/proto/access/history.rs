@@ -1,6 +1,8 @@
 //! What has happened to a member's access, for explaining its role.
 
-use aether_core::{Domain, Hash, PublicKey};
+use aether_core::PublicKey;
+#[cfg(feature = "net")]
+use aether_core::{Domain, Hash};
 
 use super::Access;
 use crate::log::proto::{
@@ -9,6 +11,7 @@ use crate::log::proto::{
     space::Role,
 };
 
+#[cfg(feature = "net")]
 const REMOVALS: Domain = Domain::new("aether 2027-01 removals v1");
 
 impl Access {
@@ -37,6 +40,7 @@ impl Access {
     }
 
     /// Returns a hash of all effective removals.
+    #[cfg(feature = "net")]
     pub(crate) fn hash_removals(&self) -> Hash {
         let mut hasher = REMOVALS.hasher();
         for id in self.by_member.keys().flat_map(|member| self.removals_of(*member)) {
