@@ -8,6 +8,7 @@ use std::{
 
 use aether_ledger_client::Transaction;
 use serde::{Deserialize, Deserializer, de::Error as _};
+use serde_ignored::Path;
 
 use super::{Application, Ledger};
 use crate::{host::Host, records::CallEffects, refused::Refused};
@@ -33,13 +34,16 @@ impl<C> Drop for Decoded<C> {
     }
 }
 
-/// A call of which the application has used every field. Its signer may rely on any of them.
+/// A call of which the application has used every field. Its signer may rely on any of them, except
+/// for a `memo`, which is a note for people.
 struct Whole<C>(C);
 
 impl<'de, C: Deserialize<'de>> Deserialize<'de> for Whole<C> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut is_whole = true;
-        let call = serde_ignored::deserialize(from, |_| is_whole = false)?;
+        let call = serde_ignored::deserialize(from, |path| {
+            is_whole &= matches!(path, Path::Map { key, .. } if key == "memo");
+        })?;
         if is_whole { Ok(Self(call)) } else { Err(D::Error::custom("unknown field")) }
     }
 }

@@ -63,6 +63,17 @@ fn a_field_that_the_application_lacks_refuses_the_call_in_the_second_edition() {
 }
 
 #[test]
+fn a_memo_refuses_no_call() {
+    #[derive(Serialize)]
+    enum Noted {
+        Claim { from: u64, memo: &'static str },
+    }
+    for (mut net, _) in editions() {
+        net.call(0, &Noted::Claim { from: 0, memo: "for the wall" }).unwrap();
+    }
+}
+
+#[test]
 fn a_range_has_the_applications_keys_in_the_second_edition() {
     for (mut net, is_second) in editions() {
         net.call(0, &Call::Count { end: "due/2".to_owned() }).unwrap();
