@@ -59,7 +59,9 @@ struct Member {
 
 impl Member {
     async fn start(data: &Path, founder: Option<&Self>) -> anyhow::Result<Self> {
-        let mut builder = Node::builder(Preset::Local).mesh("ledger-growth").data(data);
+        // Within one process, a start may wait a second for its QUIC port, at any age.
+        let builder = Node::builder(Preset::Local).listen(["/ip4/127.0.0.1/tcp/0"]);
+        let mut builder = builder.mesh("ledger-growth").data(data);
         if let Some(founder) = founder {
             builder = builder.seeds(founder.node.addresses().await?);
         }
