@@ -47,7 +47,8 @@ impl Space {
         merged.merge(card);
         if merged != held && self.genesis().is_private() {
             let lost: Vec<_> = merged.lost_devices().collect();
-            let (person, bytes) = (merged.person(), merged.encode());
+            let person = merged.person();
+            let bytes = merged.encode();
             self.write(move |replica, now, token| {
                 replica.put_card(now, token, (person, &bytes), &lost);
             })

@@ -263,7 +263,8 @@ impl Trash {
         restored.unavailable = self.space.attachments().restore(files).await.map_err(content)?;
         restored.files = (count - restored.unavailable.len()) as u64;
         for record in documents {
-            let (name, collection) = (record.name.clone(), record.collection());
+            let name = record.name.clone();
+            let collection = record.collection();
             match self.space.restore_document(record, undone).await {
                 Ok(Outcome::Written(name)) => restored.documents.push(name),
                 Ok(Outcome::Same) => continue,

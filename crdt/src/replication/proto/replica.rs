@@ -488,16 +488,6 @@ impl<B: Base> Replica<B> {
         if self.commits.is_busy() { Err(refused(WriteError::Busy)) } else { Ok(()) }
     }
 
-    fn check_may_write(&self) -> Result<(), Abort<B::Error>> {
-        if self.role.is_expelled() {
-            return Err(refused(WriteError::NotGranted));
-        }
-        if self.log.has_lost_admin_beside(&self.signers.me()) {
-            return Err(refused(WriteError::LostAdmin));
-        }
-        self.check_not_busy()
-    }
-
     /// Runs a write that needs a role.
     fn write(&mut self, now: Time, token: u64, write: impl FnOnce(Writer<'_, B>) -> Written<B>) {
         self.request(now, token, |replica| {

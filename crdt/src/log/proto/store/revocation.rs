@@ -203,7 +203,8 @@ impl<R: Rows> EntryStore<R> {
         feed: &FeedId,
         pinned: Option<&Pinned>,
     ) -> Result<Marked, R::Error> {
-        let (mut dormant, mut woken) = (Vec::new(), Vec::new());
+        let mut dormant = Vec::new();
+        let mut woken = Vec::new();
         let Some(local) = self.local(feed) else { return Ok((dormant, woken)) };
         let rows = scan_prefix(&self.rows, &layout::operations_of(local));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;

@@ -46,7 +46,8 @@ impl<B: Base> Replica<B> {
             Some(Message::Hello { version, asks, digest, .. }) => {
                 let theirs = Hash::from_bytes(digest.into());
                 session.on_hello(&mut cx, version, asks, theirs)?;
-                let (wall, reads_keeps) = (cx.wall, session.reads_keeps());
+                let wall = cx.wall;
+                let reads_keeps = session.reads_keeps();
                 self.keeping
                     .on_hello(&mut self.log, wall, from, reads_keeps)
                     .map_err(IngestError::Rows)?;

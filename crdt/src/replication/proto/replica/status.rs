@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use aether_core::{Hash, PublicKey, Time};
 
 use super::{
-    Delivery, Replica, SyncError, SyncPeer, Warning, encryption, limits, role, session::Session,
+    Abort, Delivery, Replica, SyncError, SyncPeer, Warning, WriteError, encryption, limits,
+    refused, role, session::Session,
 };
 use crate::{
     log::proto::{
@@ -170,6 +171,17 @@ impl<B: Base> Replica<B> {
         } else {
             self.access().keepers_of(&self.signers.me())
         }
+    }
+
+    /// Fails if this node was expelled, a lost device could read the write, or the disk is behind.
+    pub(super) fn check_may_write(&self) -> Result<(), Abort<B::Error>> {
+        if self.role.is_expelled() {
+            return Err(refused(WriteError::NotGranted));
+        }
+        if self.log.has_lost_admin_beside(&self.signers.me()) {
+            return Err(refused(WriteError::LostAdmin));
+        }
+        self.check_not_busy()
     }
 
     fn check_deliverable(&self) -> Result<(), SyncError> {

@@ -32,7 +32,8 @@ impl<B: Base> SpaceLog<B> {
     pub(crate) fn revocable_tips(&self) -> Result<Vec<KeptTip>, B::Error> {
         let mut tips = Vec::new();
         for known in self.deferred.iter().flatten().filter_map(|feed| self.store.known(feed)) {
-            let (feed, authority) = (known.id(), known.authority());
+            let feed = known.id();
+            let authority = known.authority();
             let pinned = match self.access.standing(feed, authority) {
                 FeedStatus::Pinned(pinned) => Some(pinned),
                 FeedStatus::Void(Void::Removed { .. } | Void::Grant) => None,
