@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use aether_core::{Domain, SecretKey};
 use aether_mesh::{Node, identity::public_key};
+use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::{
@@ -62,17 +63,24 @@ impl Spaces {
         node: &Node,
         config: AttachmentConfig,
     ) -> Result<Self, StartError> {
-        let spaces = Self { driver: DriverHandle::spawn(node).await?, maps: Arc::default() };
-        let open = spaces.list().await.map_err(|_| StartError::Closed)?;
-        let closed = spaces.closed().await.map_err(|_| StartError::Closed)?;
-        let all = open.iter().map(Space::id).chain(closed.iter().map(ClosedSpace::id)).collect();
-        Service::start(&spaces.driver, config, all).await?;
-        People::start(&spaces.driver).await?;
-        for space in open {
-            Service::follow(&space);
-            spaces.resume_map(&space).await;
-        }
-        Ok(spaces)
+        Self::start(node, config).await
+    }
+
+    /// Boxed, so that the services are compiled only in this crate.
+    fn start(node: &Node, config: AttachmentConfig) -> BoxFuture<'_, Result<Self, StartError>> {
+        Box::pin(async move {
+            let spaces = Self { driver: DriverHandle::spawn(node).await?, maps: Arc::default() };
+            let open = spaces.list().await.map_err(|_| StartError::Closed)?;
+            let closed = spaces.closed().await.map_err(|_| StartError::Closed)?;
+            let all = open.iter().map(Space::id).chain(closed.iter().map(ClosedSpace::id));
+            Service::start(&spaces.driver, config, all.collect()).await?;
+            People::start(&spaces.driver).await?;
+            for space in open {
+                Service::follow(&space);
+                spaces.resume_map(&space).await;
+            }
+            Ok(spaces)
+        })
     }
 
     /// Returns this node's person, and the people for whom it keeps spaces.
@@ -140,7 +148,7 @@ impl Spaces {
             return self.join_with(&Ticket::decode(ticket)?, false).await;
         };
         let space = self.join_with(&ticket, false).await?;
-        Box::pin(space.receive_grant(ticket.issuer())).await;
+        space.receive_grant(ticket.issuer()).await;
         Ok(space)
     }
 

@@ -250,6 +250,10 @@ impl DiskTier for Disk {
         self.queue.peek(key).map(|known| known.stamp)
     }
 
+    fn has_large_body(&self, key: &str) -> bool {
+        self.queue.peek(key).is_some_and(|known| !known.bodies.is_empty())
+    }
+
     fn load<'a>(&'a self, key: &'a Arc<str>, has_room: bool) -> BoxFuture<'a, Option<Loaded>> {
         Box::pin(async move {
             self.queue.get(key)?;

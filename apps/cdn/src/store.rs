@@ -140,21 +140,22 @@ impl ResponseStore {
         }
     }
 
-    /// Brings a row from disk into memory. Concurrent callers wait for one read.
+    /// Brings a row from disk into memory. Concurrent callers wait for one read of a large body.
     async fn load(self: &Arc<Self>, disk: &dyn DiskTier, key: &Arc<str>) -> Option<Row> {
         let in_memory = || self.rows.peek(key).filter(|row| matches!(row, Row::Stored(_)));
-        let _flight = match self.join_flight(&RowKeys::of(key), LOADING, None) {
-            FlightRole::Leader(flight) => Some(flight),
-            FlightRole::Follower(follower) => {
+        let is_large = disk.has_large_body(key);
+        let _flight = match is_large.then(|| self.join_flight(&RowKeys::of(key), LOADING, None)) {
+            Some(FlightRole::Leader(flight)) => Some(flight),
+            Some(FlightRole::Follower(follower)) => {
                 follower.outcome().await;
                 None
             }
-            FlightRole::Changed => None,
+            Some(FlightRole::Changed) | None => None,
         };
-        if let Some(row) = in_memory() {
+        if is_large && let Some(row) = in_memory() {
             return Some(row);
         }
-        let loaded = disk.load(key, self.make_room()).await;
+        let loaded = disk.load(key, is_large && self.make_room()).await;
         let mut locked = self.lock();
         // A fetch may have stored a newer response meanwhile, or a purge removed this one.
         in_memory().or_else(|| {

@@ -10,6 +10,7 @@ use aether_mesh::{
     PeerId,
     identity::{self, peer_id},
 };
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 
 use super::{
@@ -174,10 +175,13 @@ impl Space {
     }
 
     /// Gives the grant of a redeemed invite some time to arrive, so that the caller can write.
-    pub(crate) async fn receive_grant(&self, inviter: Option<PeerId>) {
+    /// Boxed, so that the replica is compiled only in this crate.
+    pub(crate) fn receive_grant(&self, inviter: Option<PeerId>) -> BoxFuture<'_, ()> {
         let inviter = inviter.as_ref().and_then(identity::public_key);
-        // A large space takes longer, and its standing says when the role is there.
-        let _ = timeout(PATIENCE / 2, self.catch_up(inviter.as_slice())).await;
+        Box::pin(async move {
+            // A large space takes longer, and its standing says when the role is there.
+            let _ = timeout(PATIENCE / 2, self.catch_up(inviter.as_slice())).await;
+        })
     }
 
     async fn admit(&self, node: PublicKey, card: Option<Card>, invite: StoredInvite) -> Result<()> {

@@ -13,7 +13,7 @@ use crate::{
     clock::generation,
     earlier, purge,
     rules::{control::CDN_CONTROL, freshness::Policy, storing::Audience},
-    store::{Slices, Stored, compact},
+    store::{Slices, Stored},
     wire::{decode_fields, encode_fields},
 };
 
@@ -139,7 +139,7 @@ impl Record {
         bodies: &Arc<Bodies>,
         has_room: bool,
     ) -> Result<Stored, Failure> {
-        let fields = compact(&decode_fields(self.fields)?);
+        let fields = decode_fields(self.fields)?;
         if self.partition.is_none() && fields.contains_key(CDN_CONTROL) {
             return Err(
                 "the response was cached by an earlier release's rule and may be private".into()

@@ -43,6 +43,9 @@ pub(crate) trait DiskTier: Send + Sync {
     /// Returns a number that changes whenever a row is written, or `None` if there is no such row.
     fn stamp(&self, key: &str) -> Option<u64>;
 
+    /// Whether a row has a body that is stored separately, and so takes long to read.
+    fn has_large_body(&self, key: &str) -> bool;
+
     /// Reads a row. Without room in memory, its large bodies are left on disk.
     fn load<'a>(&'a self, key: &'a Arc<str>, has_room: bool) -> BoxFuture<'a, Option<Loaded>>;
 }
