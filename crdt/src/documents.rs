@@ -32,6 +32,7 @@ pub mod proto;
 #[cfg(feature = "net")]
 mod receipts;
 #[cfg(feature = "net")]
+mod renewal;
 mod replace_text;
 #[cfg(feature = "net")]
 pub(crate) mod restoring;

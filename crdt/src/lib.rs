@@ -34,7 +34,7 @@
 //! - [`Document`]: edit collaboratively. [`Edit`](document::Edit) and
 //!   [`View`](document::View) write and read a document; [`Patches`] reports changes.
 //!   [`Document::update`] is for your own types. A [`Draft`] is a branch that is private until it
-//!   is merged, and [`Document::copy_to`] copies the content without its history.
+//!   is merged, and [`Document::renew`] continues a document without its history.
 //!   [`Document::replace_text`] merges a text that was edited outside the document.
 //! - [`Space::contents`] and [`Space::watch_contents`]: list and watch all maps and documents.
 //! - [`Attachments`]: files that follow to the replicas, and to nobody else.
@@ -52,7 +52,8 @@
 //! receive them ([`proto::access`]). Any writer can fill the disks of all other nodes, so give
 //! write access, or the ticket of an open space, only to those you trust with that.
 //!
-//! Overwritten and removed values are retained until an owner [compacts](Space::compact) the space.
+//! Overwritten and removed values go at the next [checkpoint](Space::checkpoint), which an owner's
+//! node makes by itself. A [compaction](Space::compact) erases them from the disks at once.
 //!
 //! # Debug builds
 //!
@@ -139,7 +140,7 @@ pub use self::{
     },
     spaces::{
         ClosedSpace, CompactError, CompactProgress, Compacted, CopySpaceError, ExportError,
-        ExportProgress, ImportError, Imported, Restored, Spaces, Trash, TrashError, TrashItem,
-        TrashKind,
+        ExportProgress, Footprint, ImportError, Imported, Restored, Spaces, Trash, TrashError,
+        TrashItem, TrashKind,
     },
 };

@@ -14,6 +14,7 @@
 //! - [`store`]: the entry store, which holds all of a replica's data.
 //! - [`directory`]: the names of maps and documents, and deleted documents.
 //! - [`compact`]: finding payloads that have no effect and can be discarded.
+//! - [`checkpoint`]: dropping such entries whole, so that a space costs what it holds.
 //! - [`sync`]: anti-entropy, in which two replicas find and send missing entries.
 //! - [`replica`]: a replica of a space, which ingests, writes and syncs entries.
 //! - [`presence`]: ephemeral state that online peers publish about themselves.
@@ -29,8 +30,8 @@ pub use crate::{
     attachments::proto as attachments,
     documents::proto as document,
     log::proto::{
-        access, archive, compact, directory, entry, feed, frontier, id, map, rows, space, store,
-        time,
+        access, archive, checkpoint, compact, directory, entry, feed, frontier, id, map, rows,
+        space, store, time,
     },
     partitioned::proto as partitions,
     people::proto as people,

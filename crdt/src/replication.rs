@@ -17,6 +17,8 @@ mod links;
 mod names;
 #[cfg(feature = "net")]
 mod outbox;
+#[cfg(feature = "net")]
+mod pack;
 pub(crate) mod proto;
 #[cfg(feature = "net")]
 mod request;

@@ -1,6 +1,7 @@
 //! The spaces of a node.
 
 mod archives;
+mod checkpoints;
 mod compaction;
 mod copy;
 mod partitioned;
@@ -15,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::{
     archives::{ExportError, ExportProgress, ImportError, Imported},
+    checkpoints::Footprint,
     compaction::{CompactError, CompactProgress, Compacted},
     copy::CopySpaceError,
     trash::{Restored, Trash, TrashError, TrashItem, TrashKind},
@@ -75,6 +77,7 @@ impl Spaces {
             let all = open.iter().map(Space::id).chain(closed.iter().map(ClosedSpace::id));
             Service::start(&spaces.driver, config, all.collect()).await?;
             People::start(&spaces.driver).await?;
+            checkpoints::start(&spaces.driver);
             for space in open {
                 Service::follow(&space);
                 spaces.resume_map(&space).await;
@@ -109,6 +112,7 @@ impl Spaces {
             && let Some(space) =
                 self.people().create_space(name).await.map_err(PeopleError::into_open_error)?
         {
+            space.enable_checkpoints().await;
             return Ok(space);
         }
         self.create_with(name, mode, false).await
@@ -116,23 +120,49 @@ impl Spaces {
 
     /// Opens the space that a name and a shared secret identify, with no ticket: all nodes that
     /// call this with the same arguments get the same open space, even if they have never met.
-    /// No node owns the space, so it can't be compacted.
+    /// All of them can compact it and make checkpoints, but none can change its members.
     ///
     /// # Errors
     /// The name is longer than 255 bytes, or the disk fails.
     pub async fn open_shared(&self, name: &str, secret: &[u8; 32]) -> Result<Space, OpenError> {
-        const SHARED: Domain = Domain::new("aether 2026-12 shared space v1");
-        let hash = SHARED.hasher().update(secret).update(name.as_bytes()).finish();
-        let salt = *hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
-        let owner = owner_key(&SecretKey::from_bytes(*secret), &salt).public();
-        self.open_genesis(Genesis::new(Mode::Open, salt, name, [owner])?).await
+        let (salt, owner) = shared_salt_and_owner(name, secret);
+        let space =
+            self.open_genesis(Genesis::new(Mode::Open, salt, name, [owner.public()])?).await?;
+        space.share_ownership(owner).await;
+        Ok(space)
+    }
+
+    /// Like [`open_shared`](Self::open_shared), unless this node has a space of that name, as from
+    /// an earlier secret. Returns that space's id then, and leaves it closed if it is.
+    ///
+    /// # Errors
+    /// As [`open_shared`](Self::open_shared) and [`find`](Self::find).
+    pub async fn find_or_open_shared(
+        &self,
+        name: &str,
+        secret: &[u8; 32],
+    ) -> Result<SpaceId, OpenError> {
+        let found = match self.find(name).await {
+            Err(OpenError::NotFound { .. }) => {
+                return Ok(self.open_shared(name, secret).await?.id());
+            }
+            found => found?,
+        };
+        let (_, owner) = shared_salt_and_owner(name, secret);
+        let open = self.get(&found.to_string()).await.ok();
+        if let Some(space) = open.filter(|space| space.genesis().is_owner(&owner.public())) {
+            space.share_ownership(owner).await;
+        }
+        Ok(found)
     }
 
     /// Creates a space, optionally as the control space of a partitioned map.
     async fn create_with(&self, name: &str, mode: Mode, is_map: bool) -> Result<Space, OpenError> {
         let salt = salt();
         let owner = owner_key(self.driver.node.secret_key(), &salt).public();
-        self.open_with(Genesis::new(mode, salt, name, [owner])?, is_map).await
+        let space = self.open_with(Genesis::new(mode, salt, name, [owner])?, is_map).await?;
+        space.enable_checkpoints().await;
+        Ok(space)
     }
 
     /// Joins the space that a ticket names. Its contents arrive as soon as a member that has them
@@ -313,4 +343,12 @@ impl ClosedSpace {
     pub fn name(&self) -> &str {
         self.genesis.name()
     }
+}
+
+/// Derives the salt and the owner's key of a shared space.
+fn shared_salt_and_owner(name: &str, secret: &[u8; 32]) -> ([u8; 16], SecretKey) {
+    const SHARED: Domain = Domain::new("aether 2026-12 shared space v1");
+    let hash = SHARED.hasher().update(secret).update(name.as_bytes()).finish();
+    let salt = *hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+    (salt, owner_key(&SecretKey::from_bytes(*secret), &salt))
 }

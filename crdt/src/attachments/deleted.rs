@@ -47,7 +47,7 @@ impl Namings {
             self.read = Some(at);
         }
         self.entries.retain(|_, entries| {
-            entries.retain(|entry| !store.is_discarded(&entry.feed, entry.number));
+            entries.retain(|entry| !store.is_gone(&entry.feed, entry.number));
             !entries.is_empty()
         });
         Ok(())

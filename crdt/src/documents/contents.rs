@@ -86,6 +86,7 @@ impl Space {
         ContentsWatch {
             space: self.clone(),
             events: self.subscribe(),
+            missed: store::Missed::from_now(self.storage()),
             // If the store can't be read, the watch's first read reports it.
             at: store::last(self.storage()).unwrap_or_default(),
             names: None,
@@ -228,6 +229,7 @@ pub struct ContentsWatch {
     events: broadcast::Receiver<SpaceEvent>,
     /// The position up to which entries have been read.
     at: Position,
+    missed: store::Missed,
     /// `None` until first needed, and after a rebuild.
     names: Option<Names>,
     ready: VecDeque<ContentsEvent>,
@@ -266,7 +268,7 @@ impl ContentsWatch {
     fn read_batch(&mut self) -> Result<bool, ReadError> {
         let rows = self.space.storage();
         let some = store::order(rows, self.at).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
-        let mut has_gap = false;
+        let mut has_gap = self.missed.after(rows, self.at)?;
         for (at, local, tip) in &some {
             if let Some(entry) = store::entry(rows, *local, *tip)? {
                 let names = self.names.take().map_or_else(|| Names::read(&self.space), Ok)?;
@@ -280,7 +282,7 @@ impl ContentsWatch {
         if has_gap {
             self.ready.push_back(ContentsEvent::Rebuilt);
         }
-        Ok(!some.is_empty())
+        Ok(has_gap || !some.is_empty())
     }
 }
 

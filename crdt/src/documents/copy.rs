@@ -21,6 +21,12 @@ pub enum CopyError {
         /// The name of the target.
         name: String,
     },
+    /// The document was edited again and again while it was being renewed.
+    #[error("document {name:?} is being edited; renew it when nobody is typing")]
+    Busy {
+        /// The document's name.
+        name: String,
+    },
     /// The document can't be read.
     #[error(transparent)]
     Document(#[from] DocumentError),
@@ -31,10 +37,9 @@ pub enum CopyError {
 
 impl Document {
     /// Copies the current content, without history, into a new document in the same space and with
-    /// the same [template](crate::proto::document::template). This is how to shrink a document,
-    /// since Automerge retains everything ever written. See the [copy
+    /// the same [template](crate::proto::document::template). See the [copy
     /// module](crate::proto::document::copy) for what is preserved. Returns once the copy is
-    /// locally durable.
+    /// locally durable. To go on under the same name, [renew](Self::renew) the document.
     ///
     /// The application must direct other users to the copy. They are not notified, and their
     /// concurrent or later writes to the old document don't reach it.

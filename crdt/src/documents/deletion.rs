@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     log::proto::{
-        directory::{self, DELETED, DOCUMENTS, RECORDS, Record},
+        directory::{self, DELETED, DOCUMENTS, RECORDS, RENEWED, Record},
         entry::Collection,
         map::{self, Action, Edit, Keys},
     },
@@ -17,7 +17,7 @@ use crate::{
 
 impl Document {
     /// Deletes the document on all replicas. Returns once locally durable. Its bytes stay on disk
-    /// until the space is [compacted](Space::compact).
+    /// until a [checkpoint](Space::checkpoint) or a [compaction](Space::compact).
     ///
     /// The deletion wins over concurrent edits. Once a node has it, the document's handles fail
     /// with [`DocumentError::Deleted`], and its subscriptions end. Opening the name again
@@ -62,7 +62,7 @@ impl Space {
         self.open_records(records)
     }
 
-    async fn delete_records(
+    pub(super) async fn delete_records(
         &self,
         name: &str,
         records: &[Record],
@@ -84,8 +84,8 @@ impl Space {
         Ok(())
     }
 
-    /// Removes what concurrent writers have listed of deleted documents, which would keep their
-    /// entries from being compacted.
+    /// Removes what concurrent writers have listed of deleted documents, and the marks of
+    /// renewed ones, which would keep their entries from being compacted.
     pub(crate) async fn unlist_deleted(&self) -> Result<(), WriteFailed> {
         // Compaction reads the same store next, and reports a failure to do so.
         let edits = blocking(self, |space| Ok(leftovers(space)?)).await.unwrap_or_default();
@@ -111,6 +111,9 @@ fn leftovers(space: &Space) -> Result<Vec<Edit>, ReadError> {
         {
             edits.extend(removal(&RECORDS, &key));
         }
+    }
+    for row in map::scan(&RENEWED, Keys::All, rows) {
+        edits.extend(removal(&RENEWED, &row?.0));
     }
     for row in map::scan(&DOCUMENTS, Keys::All, rows) {
         let (key, _) = row?;

@@ -107,8 +107,8 @@ pub enum DocumentError {
          continue with the copy"
     )]
     TooManyDrafts,
-    /// The document was deleted, here or by a peer.
-    #[error("document {name:?} was deleted; open the name again to begin a new document")]
+    /// The document was deleted or [renewed](Document::renew), here or by a peer.
+    #[error("document {name:?} was deleted or renewed; open the name again to go on")]
     Deleted {
         /// The document's name.
         name: String,
@@ -227,7 +227,8 @@ impl Document {
         &self.template
     }
 
-    /// Returns the number of deleted documents that had this name and template before.
+    /// Returns the number of deleted documents that had this name and template before. A
+    /// [renewal](Self::renew) skips some numbers.
     pub fn generation(&self) -> u32 {
         self.listing.record.generation
     }
@@ -390,7 +391,7 @@ impl Document {
 
     /// Returns the document's weight, a measure of its size including history: about one unit per
     /// character typed or deleted. Edits beyond [`DEFAULT_LIMIT`] are rejected; a
-    /// [copy](Self::copy_to) starts without history.
+    /// [renewed](Self::renew) document starts without history.
     ///
     /// # Errors
     /// The document can't be opened.

@@ -65,7 +65,7 @@ pub enum LaneError {
     #[error("this holder has no lane: lease one, and write the changes again as its actor")]
     NotLeased,
     /// The node's own edits or drafts of this document have reached the lane's slot.
-    #[error("this node has used up its actors for the document: continue with a copy of it")]
+    #[error("this node has used up its actors for the document: renew it, or continue with a copy")]
     Exhausted,
     /// The feed has given out all its lasting leases.
     #[error("no lasting lane is left: write in a free lane")]

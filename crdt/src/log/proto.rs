@@ -3,6 +3,7 @@
 pub mod access;
 pub mod archive;
 pub mod change;
+pub mod checkpoint;
 pub mod compact;
 pub mod directory;
 pub mod entry;

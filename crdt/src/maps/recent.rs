@@ -131,6 +131,10 @@ impl Search {
             }
             let Some(parent) = header.parent() else { break };
             tip = Tip { number: parent.number, hash: parent.hash };
+            if !store::is_kept(rows, local, tip)? {
+                // A checkpoint has dropped entries that are earlier than this one.
+                found.compacted = found.compacted.max(Some(time));
+            }
         }
         Ok(())
     }

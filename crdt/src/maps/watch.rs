@@ -24,20 +24,21 @@ pub enum Changed<K> {
         at: Position,
     },
     /// Any key may have changed. This happens if an author forked and the collections were rebuilt,
-    /// or if an owner discarded entries that the watch hadn't read yet. It also happens if the
-    /// watch resumed from a position that this node hasn't reached, as after a restore from a
-    /// backup, and if keys of a private space arrive after their entries.
+    /// or if a compaction or checkpoint dropped entries before the watch read them. It also happens
+    /// if the watch resumed from a position that this node hasn't reached, as after a restore from
+    /// a backup, and if keys of a private space arrive after their entries.
     Rebuilt,
 }
 
 /// A stream of a collection's changed keys, in the order this node accepted the changes. A slow
-/// reader misses nothing, because the backlog is read from disk.
+/// reader misses nothing in silence, because the backlog is read from disk.
 pub struct Watch<K> {
     space: Space,
     collection: Collection,
     events: broadcast::Receiver<SpaceEvent>,
     /// The position up to which entries have been read; `None` until the first read.
     at: Option<Position>,
+    missed: store::Missed,
     ready: VecDeque<Changed<K>>,
 }
 
@@ -50,7 +51,11 @@ impl<K: Key> Watch<K> {
         let at = after.filter(|_| !is_lost).or(last);
         let has_missed = at < store::opened_late(space.storage()).ok();
         let ready = (is_lost || has_missed).then_some(Changed::Rebuilt).into_iter().collect();
-        Self { space, collection, events, at, ready }
+        let missed = match after {
+            Some(_) if !is_lost => store::Missed::default(),
+            _ => store::Missed::from_now(space.storage()),
+        };
+        Self { space, collection, events, at, missed, ready }
     }
 
     /// Returns the next change, or `None` once the node has stopped. Cancel safe.
@@ -112,7 +117,11 @@ impl<K: Key> Watch<K> {
                 }
             }
         }
-        Ok(!some.is_empty())
+        let has_missed = self.missed.after(store, after)?;
+        if has_missed && !matches!(self.ready.front(), Some(Changed::Rebuilt)) {
+            self.ready.push_front(Changed::Rebuilt);
+        }
+        Ok(has_missed || !some.is_empty())
     }
 }
 

@@ -9,7 +9,6 @@ use std::{
 use aether_core::{Hash, PublicKey};
 use aether_mesh::AcceptError;
 use aether_task::{Spawn as _, spawn_blocking};
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     calls::STREAM,
@@ -32,7 +31,6 @@ struct Service {
     folder: Mutex<Folder>,
     /// Never held during I/O.
     state: Mutex<State>,
-    _stop: DropGuard,
 }
 
 #[derive(Default)]
@@ -68,12 +66,8 @@ impl People {
         let ((people, damaged), invites, folder) = read.await.map_err(|_| StartError::Closed)?;
         let people = people.into_iter().map(|known| (known.profile.card.person(), Arc::new(known)));
         let state = State { people: people.collect(), invites, damaged, ..State::default() };
-        let stopped = CancellationToken::new();
-        let service = Service {
-            folder: folder.into(),
-            state: state.into(),
-            _stop: stopped.clone().drop_guard(),
-        };
+        let stopped = driver.dropped.clone();
+        let service = Service { folder: folder.into(), state: state.into() };
         driver.people.set(Box::new(service)).map_err(|_| StartError::Taken)?;
         let serving = serving::accept(Arc::downgrade(driver), incoming);
         let tending = Box::pin(tending::run(Arc::downgrade(driver), Arc::clone(&driver.changed)));

@@ -1,4 +1,4 @@
-//! The private spaces that have changed, for the one task that looks after their people.
+//! The spaces that have changed, for the one task that looks after them.
 
 use std::{
     collections::BTreeSet,

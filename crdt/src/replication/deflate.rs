@@ -48,6 +48,14 @@ impl Deflater {
     }
 }
 
+/// Compresses bytes that are sure to shrink, at little cost.
+pub(super) fn deflate_quickly(bytes: &[u8]) -> Vec<u8> {
+    let mut deflated = Vec::with_capacity(bytes.len() / 2);
+    let read = DeflateEncoder::new(bytes, Compression::new(3)).read_to_end(&mut deflated);
+    read.expect("reading from memory can't fail");
+    deflated
+}
+
 /// Decompresses a frame. Returns `None` if it is invalid or longer than `max`.
 pub(super) fn inflate(deflated: &[u8], max: usize) -> Option<Vec<u8>> {
     let mut frame = Vec::new();

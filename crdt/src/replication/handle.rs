@@ -10,6 +10,7 @@ use aether_mesh::Node;
 use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use super::{
@@ -46,7 +47,18 @@ pub(crate) struct DriverHandle {
     pub(crate) attachments: OnceLock<Box<dyn Any + Send + Sync>>,
     /// The same for its people.
     pub(crate) people: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// The private spaces whose people need looking after.
     pub(crate) changed: Arc<ChangedSpaces>,
+    /// The spaces for which a checkpoint may pay.
+    pub(crate) unsurveyed: Arc<ChangedSpaces>,
+    /// Cancelled when this handle is dropped.
+    pub(crate) dropped: CancellationToken,
+}
+
+impl Drop for DriverHandle {
+    fn drop(&mut self) {
+        self.dropped.cancel();
+    }
 }
 
 impl DriverHandle {
@@ -84,7 +96,8 @@ impl DriverHandle {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 match runtime {
                     Ok(runtime) => {
-                        let _ = started.send(Ok(Arc::clone(&driver.changed)));
+                        let _ =
+                            started.send(Ok([&driver.changed, &driver.unsurveyed].map(Arc::clone)));
                         runtime.block_on(driver.run(request_rx, event_rx, own.stopping()));
                     }
                     Err(error) => drop(started.send(Err(StartError::Thread(error)))),
@@ -92,7 +105,7 @@ impl DriverHandle {
             };
             let thread = thread::Builder::new().name("aether-spaces".to_owned()).spawn(run);
             thread.map_err(StartError::Thread)?;
-            let changed = opened.await.map_err(|_| StartError::Closed)??;
+            let [changed, unsurveyed] = opened.await.map_err(|_| StartError::Closed)??;
             let links = Links::new(beside, partners, events);
             let runtime = node.runtime().clone();
             // The links task ends with the driver, and the driver ends when this handle is dropped.
@@ -113,6 +126,8 @@ impl DriverHandle {
                 attachments,
                 people: OnceLock::new(),
                 changed,
+                unsurveyed,
+                dropped: CancellationToken::new(),
             }))
         })
     }

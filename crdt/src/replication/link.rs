@@ -18,6 +18,7 @@
 //! | 2 | tag (32) | the answer: a copy of the offer that waits, if there is one |
 //! | 3 | the tag's first 8 bytes, message | presence |
 //! | 4 | another frame, [deflated](super::deflate) | sent only to version 2 or later |
+//! | 5 | the tag's first 8 bytes, a [pack](super::pack) | entries; sent only to version 3 or later |
 //!
 //! A tag is BLAKE3, context `aether 2026-11 space tag v1`, of the space's id, the sender's key and
 //! the receiver's key. Without the id, a node can neither compute a tag nor learn anything from
@@ -34,6 +35,7 @@ use tokio_util::bytes::Bytes;
 use super::{
     deflate::{Deflater, inflate},
     outbox::MAX_UNSENT,
+    pack::Pack,
     proto::{
         offers::{Tag, TagPrefix},
         sync::MAX_MESSAGE,
@@ -47,7 +49,9 @@ const TAG: Domain = Domain::new("aether 2026-11 space tag v1");
 const MAX_FRAME: usize = 1 + 8 + MAX_MESSAGE;
 
 /// The version of the link protocol.
-pub(super) const VERSION: u8 = 2;
+pub(super) const VERSION: u8 = 3;
+/// The version that has recalls, presence and compression.
+pub(super) const EXTENDED_VERSION: u8 = 2;
 
 /// The start of every frame that version 1 doesn't know.
 const EXTENSION: &[u8] = &[2, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -70,6 +74,7 @@ pub(crate) enum Frame {
     Recall(Tag),
     Reminder(Tag),
     Presence(TagPrefix, Bytes),
+    Entries(TagPrefix, Pack),
 }
 
 impl Frame {
@@ -77,6 +82,7 @@ impl Frame {
     pub(super) fn content_len(&self) -> usize {
         match self {
             Self::Message(_, bytes) | Self::Presence(_, bytes) => bytes.len(),
+            Self::Entries(_, pack) => pack.content_len(),
             _ => 0,
         }
     }
@@ -90,6 +96,7 @@ impl Frame {
             Self::Recall(tag) => [EXTENSION, &[1], tag].concat().into(),
             Self::Reminder(tag) => [EXTENSION, &[2], tag].concat().into(),
             Self::Presence(front, bytes) => [EXTENSION, &[3], front, bytes].concat().into(),
+            Self::Entries(front, pack) => [EXTENSION, &[5], front, &pack.encode()].concat().into(),
         }
     }
 
@@ -108,6 +115,10 @@ impl Frame {
             Some([3, rest @ ..]) => {
                 let (front, message) = rest.split_first_chunk()?;
                 return Some(Self::Presence(*front, bytes.slice_ref(message)));
+            }
+            Some([5, rest @ ..]) => {
+                let (front, pack) = rest.split_first_chunk()?;
+                return Some(Self::Entries(*front, Pack::decode(pack)?));
             }
             _ => {}
         }
@@ -143,6 +154,7 @@ pub(super) async fn run(stream: Stream, number: u64, events: mpsc::Sender<Event>
     let writing = writer.forward(unsent, |frame| {
         let plain = frame.encode();
         if peer_inflates.load(Ordering::Relaxed)
+            && !matches!(frame, Frame::Entries(..))
             && let Some(deflated) = deflater.deflate(clock.now(), &plain)
         {
             return [EXTENSION, &[DEFLATED], &deflated].concat().into();
@@ -151,9 +163,13 @@ pub(super) async fn run(stream: Stream, number: u64, events: mpsc::Sender<Event>
     });
     let reading = async {
         while let Ok(Some(bytes)) = reader.next().await {
-            let Some(frame) = Frame::decode(bytes) else { return };
-            if let Frame::Version(version) = frame {
-                peer_inflates.store(version >= VERSION, Ordering::Relaxed);
+            let Some(mut frame) = Frame::decode(bytes) else { return };
+            match &mut frame {
+                Frame::Version(version) => {
+                    peer_inflates.store(*version >= EXTENDED_VERSION, Ordering::Relaxed);
+                }
+                Frame::Entries(_, pack) => pack.verify().await,
+                _ => {}
             }
             // Backpressure: nothing is read while the driver is busy.
             if events.send(Event::Frame { peer, number, frame }).await.is_err() {

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::log::proto::{
     archive::Record,
+    checkpoint::Survey,
     entry::Collection,
     id::{EntryId, FeedId, Position, SpaceId},
     map::Edit,
@@ -33,6 +34,10 @@ pub(crate) enum Request {
     },
     List {
         reply: oneshot::Sender<Vec<SpaceShared>>,
+    },
+    /// Returns a linked peer that runs an earlier release.
+    EarlierPeer {
+        reply: oneshot::Sender<Option<aether_mesh::PeerId>>,
     },
     Edit {
         space: SpaceId,
@@ -194,6 +199,8 @@ pub(crate) struct SpaceShared {
     pub(crate) events: EventSource<SpaceEvent>,
     pub(crate) documents: TaskSet<Collection>,
     pub(crate) names: Arc<Mutex<DocumentNames>>,
+    /// The last survey that a user has asked for, of a space too small to have others.
+    pub(crate) small_survey: Arc<Mutex<Option<Survey>>>,
 }
 
 /// The result of a write: its last entry, or `None` if nothing had to be written.

@@ -40,7 +40,7 @@ impl Member {
 /// The status of a space on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Status {
-    /// Number of entries ingested, including evicted ones.
+    /// Number of entries ingested, including evicted ones and those that a checkpoint dropped.
     pub entries: u64,
     /// Number of feeds: one per author and incarnation of its data folder.
     pub feeds: usize,
@@ -65,7 +65,7 @@ impl Status {
     pub(crate) fn of(replica: &Replica<SpaceStore>) -> Self {
         let rows = replica.rows();
         Self {
-            entries: replica.synced().as_number(),
+            entries: replica.synced().as_number().saturating_add(replica.book().never_received()),
             feeds: rows.len(),
             forked: rows.values().filter(|row| row.evidence().is_some()).count(),
             peers: replica.peers().count(),

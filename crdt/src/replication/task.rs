@@ -109,7 +109,7 @@ struct OpenSpace {
     part: Option<partitions::PartitionState>,
     presence: Option<presence::Listening>,
     search: interests::Search,
-    /// Whether the data folder says that the space has keeps.
+    /// Whether the data folder says that the space has keeps or checkpoints.
     is_marked: bool,
 }
 
@@ -160,6 +160,7 @@ pub(crate) struct Driver {
     disk: DiskCheck,
     keeper_quota: u64,
     pub(super) changed: Arc<ChangedSpaces>,
+    pub(super) unsurveyed: Arc<ChangedSpaces>,
     faults: mpsc::Sender<PeerId>,
     /// The time at which shutdown started.
     stopped: Option<Time>,
@@ -308,9 +309,7 @@ impl Driver {
                 Output::Persist { generation, changes, own } => {
                     self.add_to_commit(space, generation, &changes, own);
                 }
-                Output::Send { to, message } => {
-                    self.send(space, &to, message.encode());
-                }
+                Output::Send { to, message } => self.send_message(space, &to, message),
                 Output::Held { position, .. } => held = Some(position),
                 Output::Rebuilt => {
                     if let Some(open) = self.spaces.get_mut(&space) {
@@ -351,6 +350,9 @@ impl Driver {
             // complete.
             open.wake = open.replica.poll_timeout().filter(|_| !open.is_leaving);
             open.notify_waiters();
+            if open.part.is_none() && open.replica.needs_survey() {
+                self.unsurveyed.insert(space);
+            }
         }
     }
 

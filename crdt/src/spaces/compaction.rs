@@ -1,5 +1,7 @@
 //! Compacting spaces.
 
+use std::collections::BTreeMap;
+
 use aether_core::Protocol as _;
 use aether_store::ReadError;
 use futures::future::BoxFuture;
@@ -7,6 +9,7 @@ use futures::future::BoxFuture;
 use crate::{
     log::proto::{
         compact,
+        entry::Run,
         id::{EntryId, FeedId},
         rows::Overlay,
         store::EntryStore,
@@ -63,6 +66,12 @@ pub enum CompactError {
          sync with another member first, or, if no other node has the space, compact again"
     )]
     Restored,
+    /// This node runs an earlier release, and so couldn't follow a checkpoint.
+    #[error(
+        "node {0} runs an earlier release, which can't join a space that has checkpoints: upgrade it \
+         first, or if it is gone for good, expel it or wait 30 days"
+    )]
+    EarlierRelease(aether_mesh::PeerId),
 }
 
 impl Space {
@@ -74,7 +83,8 @@ impl Space {
     ///
     /// Live values that share an entry with dead ones are written again, so they then have this
     /// node as their author, and watchers are told of their keys. Writes that this node hasn't seen
-    /// yet still prevail. [`compact`] has the rules.
+    /// yet still prevail. [`compact`] has the rules. In a [shared](crate::Spaces::open_shared) space,
+    /// such entries stay whole. If the space has [checkpoints](Self::checkpoint), this makes one.
     ///
     /// The compaction is recorded durably on this node when the call returns. Payloads are then
     /// dropped incrementally and the store's files are rewritten, which needs disk space for a
@@ -110,12 +120,7 @@ impl Space {
         is_dry_run: bool,
     ) -> BoxFuture<'_, Result<Compacted, CompactError>> {
         Box::pin(async move {
-            match self.visit(|replica, _| replica.owns()).await {
-                Some(true) => {}
-                _ if self.storage().is_left() => return Err(WriteFailed::Left.into()),
-                Some(false) => return Err(CompactError::Owner),
-                None => return Err(CompactError::Closed),
-            }
+            let owner = self.as_any_owner().await?;
             if !is_dry_run {
                 self.unlist_deleted().await?;
                 // A failure is among the attachments' warnings, and is retried.
@@ -123,7 +128,9 @@ impl Space {
                 let _ = self.attachments().empty_trash().await;
             }
             let writer = self.request(|space, reply| Request::Writer { space, reply }).await;
-            let own = writer.flatten().map(|writer| writer.feed);
+            // If two nodes restate at once, removed keys can return.
+            let is_sole_owner = self.visit(|replica, _| replica.owns()).await == Some(true);
+            let own = writer.flatten().map(|writer| writer.feed).filter(|_| is_sole_owner);
             let mut plan = self.plan_compaction(own, progress).await?;
             if !is_dry_run && plan.has_shared {
                 let admitted =
@@ -146,14 +153,31 @@ impl Space {
                 );
             }
             let compact::Discardable { runs, entries, bytes } = plan.found;
-            if !is_dry_run && entries > 0 {
-                self.write(|replica, now, token| {
-                    replica.handle(now, Input::Discard { token, runs })
-                })
-                .await?;
+            if !is_dry_run {
+                owner.discard(runs).await?;
             }
             Ok(Compacted { entries, bytes })
         })
+    }
+
+    /// Discards payloads, and has a checkpoint drop their headers if the space has those.
+    async fn discard(&self, mut runs: BTreeMap<FeedId, Vec<Run>>) -> Result<(), CompactError> {
+        let found =
+            self.visit(|replica, _| (replica.uses_checkpoints(), replica.book().undiscarded_gap()));
+        let (uses_checkpoints, gap) = found.await.ok_or(CompactError::Closed)?;
+        if runs.is_empty() {
+            // What a checkpoint has dropped may still be in the files. Any discard erases it.
+            runs.extend(gap.map(|(feed, run)| (feed, vec![run])));
+        }
+        if runs.is_empty() {
+            return Ok(());
+        }
+        self.write(|replica, now, token| replica.handle(now, Input::Discard { token, runs }))
+            .await?;
+        if uses_checkpoints && self.earlier_node().await.is_none() {
+            self.sign_checkpoint().await?;
+        }
+        Ok(())
     }
 
     async fn plan_compaction(

@@ -8,7 +8,7 @@ use super::Spaces;
 use crate::{
     attachments::NAMES_MAP,
     log::proto::{
-        directory::{DELETED, DOCUMENTS, RECORDS},
+        directory::{DELETED, DOCUMENTS, RECORDS, RENEWED},
         entry::{Collection, KEPT_FILES, Kind},
         map::{self, Action, Edit, counter},
         space::Mode,
@@ -94,8 +94,8 @@ async fn copy_content(from: &Space, to: &Space) -> Result<(), Cause> {
 /// Copies the maps, sets, counters and registers as of one moment. Blocks.
 fn copy_collections(from: &Space, to: &Space) -> Result<(), Cause> {
     let attachments = Collection::new(Kind::Map, NAMES_MAP);
-    let skipped =
-        [*DELETED, *DOCUMENTS, *RECORDS, *KEPT_FILES, attachments, cards_map(), bylines_map()];
+    let of_documents = [*DELETED, *DOCUMENTS, *RECORDS, *RENEWED];
+    let skipped = [of_documents, [*KEPT_FILES, attachments, cards_map(), bylines_map()]].concat();
     let rows = from.storage().snapshot(from.store().snapshot())?;
     let mut edits = Vec::new();
     let mut bytes = 0;

@@ -124,11 +124,11 @@ impl Space {
 
 /// What a space has lost, as far as this node knows.
 ///
-/// **Guarantees.** Deleted and replaced values and documents stay until the space is
-/// [compacted](Space::compact). In a private space their files stay for 30 days from when a node
-/// saw the loss. So do writes that a [removal](Space::remove) has revoked, in any space. Restoring
-/// is an ordinary write: it is durable on this node when the call returns, and what it replaces
-/// goes to the trash in turn.
+/// **Guarantees.** Deleted and replaced values and documents stay until a private space is
+/// [compacted](Space::compact), and in other spaces until the next [checkpoint](Space::checkpoint).
+/// In a private space their files stay for 30 days from when a node saw the loss. So do writes that
+/// a [removal](Space::remove) has revoked, in any space. Restoring is an ordinary write: it is
+/// durable on this node when the call returns, and what it replaces goes to the trash in turn.
 ///
 /// All but [`revoked`](Self::revoked) read the whole space, on a blocking thread.
 #[derive(Clone, Debug)]

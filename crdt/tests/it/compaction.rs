@@ -63,7 +63,8 @@ async fn what_was_overwritten_goes_from_all_nodes_and_nobody_sees_a_difference()
     let fourth = node("elsewhere", None).await;
     let spaces = Spaces::open(&fourth).await.unwrap();
     let (restored, imported) = spaces.import(std::io::Cursor::new(bytes)).await.unwrap();
-    assert_eq!((imported.taken, imported.left), (28, 0));
+    assert!(imported.taken < 15 && imported.left == 0, "dropped entries are in it: {imported:?}");
+    assert_eq!(restored.status().await.unwrap().entries, 28);
     for space in [&space, &joined, &late, &restored] {
         assert_eq!(space.state_hash().unwrap(), before);
         assert_eq!(space.map::<u32, u32>("there").get(&1).unwrap(), Some(9));
@@ -126,7 +127,7 @@ async fn assert_notified(space: &Space, behind: &mut Watch<u32>, now: &mut Watch
 }
 
 /// A writer with a shared buffer.
-struct Shared(std::sync::Arc<std::sync::Mutex<Vec<u8>>>);
+pub(crate) struct Shared(pub(crate) std::sync::Arc<std::sync::Mutex<Vec<u8>>>);
 
 impl std::io::Write for Shared {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {

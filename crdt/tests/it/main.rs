@@ -8,6 +8,7 @@ mod archives;
 mod attachments;
 #[cfg(feature = "net")]
 mod authors;
+mod checkpoints;
 mod chunks;
 #[cfg(feature = "net")]
 mod compaction;

@@ -246,12 +246,13 @@ impl Opener {
         may_create: bool,
         secret: Option<[u8; 32]>,
     ) -> Result<Space, OpenError> {
-        match self.spaces.find(name).await {
+        let found = match secret.filter(|_| may_create) {
+            Some(secret) => self.spaces.find_or_open_shared(name, &secret).await,
+            None => self.spaces.find(name).await,
+        };
+        match found {
             Ok(found) => self.spaces.open_again(found).await,
-            Err(OpenError::NotFound { .. }) if may_create => match secret {
-                Some(secret) => self.spaces.open_shared(name, &secret).await,
-                None => self.spaces.create(name).await,
-            },
+            Err(OpenError::NotFound { .. }) if may_create => self.spaces.create(name).await,
             Err(error) => Err(error),
         }
     }

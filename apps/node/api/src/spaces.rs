@@ -19,7 +19,7 @@ pub use self::{
         NewSpaceInvite, SpaceCopy, SpaceGrant, SpaceInvite, SpaceMode, SpaceParticipant,
         SpacePeople, SpaceRequest,
     },
-    standing::{SpaceEvent, SpaceProblem, SpaceStanding},
+    standing::{SpaceBytes, SpaceEvent, SpaceProblem, SpaceStanding},
     trash::{SpaceRestore, SpaceRestored, SpaceTrashItem},
     users::{SpaceGuest, SpaceUser},
 };
@@ -63,7 +63,7 @@ pub struct Space {
 /// A space's status on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceStatus {
-    /// Number of accepted entries, including those evicted since.
+    /// Number of accepted entries, including those evicted since, or dropped by a checkpoint.
     pub entries: u64,
     /// Number of feeds (append-only logs). An author has one feed for each data folder it has
     /// written from.
@@ -301,6 +301,9 @@ pub struct SpaceSync {
     pub peers: Vec<SpacePeer>,
     /// Problems that hold entries back, such as wrong clocks.
     pub warnings: Vec<String>,
+    /// The size of the space on this node. Earlier releases don't say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<SpaceBytes>,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),

@@ -74,7 +74,8 @@ fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
     let kept = marks::list(data, KEPT_SPACES)
         .with_context(|| format!("can't read the marks of spaces in {}", data.display()))?;
     for one in stored.iter().filter(|one| one.id.as_ref().is_some_and(|id| kept.contains(id))) {
-        let why = "has kept writes of a removed member, and that release can't open it";
+        let why =
+            "has checkpoints or kept writes of a removed member, and that release can't open it";
         obstacles.push(format!("the {} {} {why}", one.kind, one.name));
     }
     for (is_known, mark, why) in [

@@ -35,8 +35,10 @@ impl SpacesFeature {
         let spaces = spaces.context("failed to open the spaces")?;
         for name in &cluster.spaces {
             let secret = cluster.first_secret().expect("the settings were checked");
-            if matches!(spaces.find(name).await, Err(OpenError::NotFound { .. })) {
-                spaces.open_shared(name, &secret).await?;
+            match spaces.find_or_open_shared(name, &secret).await {
+                // A user has given another space that name.
+                Ok(_) | Err(OpenError::Ambiguous { .. }) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(Self { spaces })

@@ -312,12 +312,16 @@ async fn what_a_document_does_not_hold_is_refused_whole_and_a_copy_goes_on() {
     assert!(changes.len() > 1 && changes.windows(2).all(is_next), "the last is what all made");
     fs::write(node.home.path().join("large"), "abcdefghi\n".repeat(210_000)).unwrap();
     let refused = failure(&doc(&node, &["write", "guests", "notes", "large"]), 1);
-    assert!(refused.contains("`aether doc copy guests notes NEW`"), "{refused}");
+    assert!(refused.contains("`aether doc renew guests notes`"), "{refused}");
     assert!(text(&node).await == long, "nothing of it was written");
     assert_eq!(history(&node).await, changes);
     let copy = doc(&node, &["copy", "guests", "notes", "next", "-o", "json"]);
     let copy: Value = serde_json::from_str(&stdout(&copy)).unwrap();
     assert_eq!(copy["full"], 5);
+    write(&node, "short").await;
+    let renewed = doc(&node, &["renew", "guests", "notes", "-o", "json"]);
+    assert_eq!(serde_json::from_str::<Value>(&stdout(&renewed)).unwrap()["full"], 0);
+    assert_eq!(text(&node).await, "short");
     assert!(stdout(&doc(&node, &["show", "guests", "next"])) == long);
 }
 

@@ -19,7 +19,7 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 1 | kind: 1 entry, 2 evidence, 3 credential, 4 end, 5 piece |
+//! | 1 | kind: 1 entry, 2 evidence, 3 credential, 4 end, 5 piece, 6 page |
 //! | 4 | length of the body |
 //! | n | body |
 //! | 8 | checksum |
@@ -29,6 +29,7 @@
 //! | entry | length of its header (2), header, payload unless it was discarded |
 //! | evidence | length of the header with the smaller hash (2), that header, the other |
 //! | credential | the first header of a feed with no retained entries |
+//! | page | a page of a [checkpoint](super::checkpoint) |
 //! | piece | an attachment's id (32) and size (8), and the next bytes of its content |
 //! | end | number of preceding records other than pieces (8), BLAKE3 of all bytes before this hash (32) |
 //!
@@ -47,6 +48,7 @@
 //! goes at the end, after the first header (the credential) of any cited feed that has no entries
 //! left. Two replicas with the same entries may write them in different orders.
 //!
+//! Pages come before all other records, so a release that doesn't know them imports nothing.
 //! Pieces come after all other records, file by file. A release that doesn't know them has imported
 //! all entries when it stops at the first piece.
 //!
@@ -82,6 +84,7 @@ const EVIDENCE: u8 = 2;
 const CREDENTIAL: u8 = 3;
 const END: u8 = 4;
 const PIECE: u8 = 5;
+const PAGE: u8 = 6;
 
 const CHECKSUM_LEN: usize = 8;
 /// Bytes before the genesis: magic, version, length.
@@ -94,7 +97,7 @@ const MAX_BODY: usize = 2 + MAX_HEADER + MAX_PAYLOAD;
 /// A record of an archive, following the genesis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// An entry.
+    /// An entry, or without a header, a page of a [checkpoint](super::checkpoint).
     Entry {
         /// [`Header::encode`](super::entry::Header::encode).
         header: Vec<u8>,
@@ -136,7 +139,7 @@ impl FilePiece {
 /// Summary statistics of an archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// Number of entries.
+    /// Number of entries and pages.
     pub entries: u64,
     /// Number of feeds with fork evidence.
     pub evidence: u64,
@@ -178,6 +181,11 @@ impl Encoder {
             Record::Entry { header, payload } => {
                 assert!(payload.len() <= MAX_PAYLOAD, "payload exceeds the maximum length");
                 self.contents.entries += 1;
+                if header.is_empty() {
+                    let mut writer = start_record(PAGE, payload.len());
+                    writer.slice(payload);
+                    return self.append_checksum(writer.finish());
+                }
                 (ENTRY, header, payload)
             }
             Record::Evidence { first, second } => {

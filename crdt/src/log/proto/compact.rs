@@ -3,8 +3,8 @@
 //!
 //! Overwritten and removed values remain in the payloads of entries. An owner may
 //! [discard](crate::proto::entry::AccessOp::Discard) payloads: from then on they have no effect,
-//! and no replica retains them. Headers stay, so feeds remain linked and signed, and replicas that
-//! join later receive only the headers.
+//! and no replica retains them. Headers stay, so feeds remain linked and signed, until a
+//! [checkpoint](super::checkpoint) drops them too.
 //!
 //! A discarded payload has no effect *by definition*, on all replicas: the state is a function of
 //! the effective entries and the discards, in any order. [`find`] finds the payloads that can be
@@ -106,6 +106,15 @@ impl DeadKeyIndex {
         }
     }
 
+    /// Indexes operations of which only the last on each key is sure to stay, if an earlier does.
+    pub(super) fn insert_last(&mut self, number: u64, dead: Vec<[u8; 16]>) {
+        for name in dead {
+            if self.kept.len() < MAX_KEYS || self.kept.contains_key(&name) {
+                self.kept.insert(name, (u64::MAX, number));
+            }
+        }
+    }
+
     /// Computes the liveness of the retained entry at a position. `is_gone` identifies entries that
     /// have no effect. Costs one lookup per operation, plus one or two per referenced dot of
     /// another feed.
@@ -130,7 +139,7 @@ impl DeadKeyIndex {
         let mut judged = Liveness { is_free: is_plain(&feed) && is_judged, ..Liveness::default() };
         for (index, (collection, bytes)) in (0..).zip(entry.plain().ops()) {
             let is_document = collection.kind() == Kind::Document;
-            if is_document && !directory::is_deleted(rows, collection)? {
+            if is_document && !directory::is_dead(rows, collection)? {
                 judged.is_free = false;
                 continue;
             }
@@ -271,7 +280,7 @@ pub(crate) fn plan<R: Rows>(
                 continue;
             };
             let bytes = entry.payload().as_bytes().len();
-            if bytes == 0 || store.is_discarded(&known.id(), tip.number) {
+            if bytes == 0 || store.is_gone(&known.id(), tip.number) {
                 // There is nothing to discard, but including the entry joins runs, which shortens
                 // the encoding.
                 if is_linear(known.feed()) {
@@ -281,7 +290,7 @@ pub(crate) fn plan<R: Rows>(
             }
             let is_gone = |feed: &FeedId, number| {
                 let found = finding.get(feed).is_some_and(|found| found.has(number));
-                found || store.is_discarded(feed, number)
+                found || store.is_gone(feed, number)
             };
             let liveness = keys.liveness(store, &entry, *at, is_gone)?;
             let id = entry.header().id();
@@ -318,17 +327,17 @@ pub(crate) fn plan<R: Rows>(
 
 /// The runs found in a feed, each with its number of dead entries.
 #[derive(Clone, Debug, Default)]
-struct DeadRuns {
+pub(super) struct DeadRuns {
     runs: Vec<(Run, u64)>,
 }
 
 impl DeadRuns {
-    fn has(&self, number: u64) -> bool {
+    pub(super) fn has(&self, number: u64) -> bool {
         let next = self.runs.partition_point(|(run, _)| run.last < number);
         self.runs.get(next).is_some_and(|(run, _)| run.contains(number))
     }
 
-    fn add(&mut self, number: u64, dead: u64) {
+    pub(super) fn add(&mut self, number: u64, dead: u64) {
         match self.runs.last_mut() {
             Some((run, count)) if run.last.checked_add(1) == Some(number) => {
                 run.last = number;

@@ -10,12 +10,14 @@
 //! | set `aether documents` | a document's name | |
 //! | map `aether documents v2` | hash of the name (16), document (16) | a [`Record`] |
 //! | set `aether deleted documents` | a document (16) | |
+//! | set `aether renewed documents` | a deleted document (16) that checkpoints keep | |
 //!
 //! Each author lists a document in the entry of its own first change. So a document stays listed as
 //! long as any of its changes counts.
 //!
 //! A deletion covers all changes of a document, even concurrent and later ones. The next document
-//! with that name and template is of the next *generation*, which is another collection.
+//! with that name and template is of the next *generation*, which is another collection. A renewal
+//! writes a document's content to a later generation, and then deletes it.
 
 use std::sync::LazyLock;
 
@@ -50,6 +52,10 @@ pub static RECORDS: LazyLock<Collection> =
 /// The set of the deleted documents.
 pub static DELETED: LazyLock<Collection> =
     LazyLock::new(|| Collection::new(Kind::Set, "aether deleted documents"));
+/// The set of the deleted documents that go on in a later generation. Their changes are kept until
+/// a compaction, since some may come from a node that hadn't heard of that.
+pub static RENEWED: LazyLock<Collection> =
+    LazyLock::new(|| Collection::new(Kind::Set, "aether renewed documents"));
 
 /// Maximum size of a template in a record. A larger one is recorded only by its hash.
 const MAX_TEMPLATE: usize = 256 << 10;
@@ -74,7 +80,8 @@ pub struct Record {
     pub template: Option<ChangeHash>,
     /// The template's change, or nothing if it is unknown. It hasn't been validated.
     pub change: Vec<u8>,
-    /// The number of deleted documents that had this name and template before.
+    /// The number of deleted documents that had this name and template before. A renewal skips
+    /// some numbers.
     pub generation: u32,
 }
 
@@ -188,6 +195,11 @@ pub fn listers<B: Base>(
 /// Whether a document is deleted. Costs one lookup.
 pub fn is_deleted<B: Base>(rows: &B, document: &Collection) -> Result<bool, B::Error> {
     contains(rows, &DELETED, document.id())
+}
+
+/// Whether a document's changes have no more use: it is deleted, and not by a renewal.
+pub(crate) fn is_dead<B: Base>(rows: &B, document: &Collection) -> Result<bool, B::Error> {
+    Ok(is_deleted(rows, document)? && !contains(rows, &RENEWED, document.id())?)
 }
 
 /// Returns the records with a name, including any of deleted documents.

@@ -53,9 +53,13 @@ mod cipher;
 mod draft;
 mod grounds;
 mod header;
+#[cfg(feature = "net")]
+mod masking;
 mod payload;
 mod sealed;
 
+#[cfg(feature = "net")]
+pub(crate) use self::masking::toggle_mask;
 pub(crate) use self::sealed::{KEPT_FILES, Opened};
 pub use self::{
     access::{

@@ -22,7 +22,7 @@ mod table;
 use std::{collections::BTreeMap, convert::Infallible, error::Error, ops::Bound};
 
 pub use self::overlay::{Changes, Overlay, ReadRecorder};
-pub(crate) use self::table::{KeepingTable, PrivateTable, Table};
+pub(crate) use self::table::{CheckpointTable, KeepingTable, PrivateTable, Table};
 
 /// Read access to rows.
 pub trait Base {

@@ -14,10 +14,11 @@
 //! [`Branches`](super::feed::Branches). Those also need 72 bytes of memory for each entry of the
 //! feed above the new one.
 //!
-//! Keys, locked entries, discards, restated values and the trash are parts with private state. The
-//! store passes each entry that it stores or drops on to them.
+//! Keys, locked entries, discards, checkpoints, restated values and the trash are parts with private
+//! state. The store passes each entry that it stores or drops on to them.
 
 mod catalog;
+mod checkpoints;
 mod discarded;
 mod document_log;
 mod documents;
@@ -49,13 +50,8 @@ pub use self::{
     revocation::Staged,
     walk::{Stored, Walker},
 };
-#[cfg(feature = "net")]
 pub(crate) use self::{
-    discarded::ends_dropping,
-    private::{has_locked, opened_late},
-    restated::has_restated,
-};
-pub(crate) use self::{
+    checkpoints::Cutting,
     document_log::{DocumentLog, Source, visit_entries},
     keyring::opened,
     lost::{LosingBranch, has_built_on},
@@ -64,9 +60,16 @@ pub(crate) use self::{
     traces::has_proof,
     trash::{RETENTION, TrashedChain},
 };
+#[cfg(feature = "net")]
+pub(crate) use self::{
+    checkpoints::Missed,
+    discarded::ends_dropping,
+    private::{has_locked, opened_late},
+    restated::has_restated,
+};
 use super::{
     entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
-    feed::{Evidence, Feed, Kept as _, Node, Nodes, Placed, Tip},
+    feed::{Evidence, Feed, Kept as _, Node, Nodes, Placed, Shape, Tip},
     id::{Dot, EntryId, FeedId, Position, Tag},
     map::{self, Feeds, Op},
     rows::{Base, Rows, Table, scan_prefix},
@@ -103,6 +106,7 @@ pub struct EntryStore<R> {
     /// The local authors. If access control drops their entries, a copy is kept so that they can be
     /// restored.
     own: BTreeSet<PublicKey>,
+    checkpoints: checkpoints::Checkpoints,
     discards: discarded::Discards,
     restated: restated::Restated,
     spares: spares::Spares,
@@ -113,6 +117,8 @@ pub struct EntryStore<R> {
     locked: private::Locked,
     /// The bytes of a private space's retained entries.
     size: u64,
+    /// The bytes of the entries that were stored since the store was opened.
+    added: u64,
 }
 
 impl<R: Rows> EntryStore<R> {
@@ -131,6 +137,8 @@ impl<R: Rows> EntryStore<R> {
             let place = catalog.push(FeedRecord { id, authority, feed });
             assert_eq!(place, local, "feeds are numbered without gaps");
         }
+        let checkpoints = checkpoints::Checkpoints::read(&rows)?;
+        catalog.set_checkpoint(checkpoints.joined());
         let last = last(&rows)?;
         let stale = scan_prefix(&rows, &Table::Stale.prefix());
         let stale = stale.map(|row| Ok(layout::read_stale(&row?.0)));
@@ -146,8 +154,10 @@ impl<R: Rows> EntryStore<R> {
             keyring: keyring::Keyring::read(&rows)?,
             locked: private::Locked::read(&rows)?,
             size: private::read_size(&rows)?,
+            added: 0,
             rows,
             catalog,
+            checkpoints,
             last,
             stale,
             has_credentials,
@@ -194,6 +204,10 @@ impl<R: Rows> EntryStore<R> {
     /// Returns the last position assigned.
     pub const fn last(&self) -> Position {
         self.last
+    }
+
+    pub(crate) const fn added(&self) -> u64 {
+        self.added
     }
 
     /// Returns the proof that a feed's author forked it, if there is any.
@@ -277,10 +291,20 @@ impl<R: Rows> EntryStore<R> {
     /// Returns the outcome that inserting an entry would have, or `None` if its feed is unknown.
     /// Costs at most one lookup. The signature need not be verified yet.
     pub fn judge(&self, header: &Header) -> Result<Option<Placed>, R::Error> {
-        let Some(local) = self.local(&header.feed()) else { return Ok(None) };
-        let node = node(header);
-        let kept = self.nodes(local, node.number, node.number)?;
-        Ok(Some(self.at(local).feed.judge(&node, &kept)))
+        let by_cut = self.judge_by_cut(&header.id());
+        let Some(local) = self.local(&header.feed()) else {
+            return Ok(by_cut.filter(|placed| !placed.is_new()));
+        };
+        by_cut.map_or_else(|| self.judge_by_feed(local, &node(header)), Ok).map(Some)
+    }
+
+    fn judge_by_feed(&self, local: u32, node: &Node) -> Result<Placed, R::Error> {
+        let feed = &self.at(local).feed;
+        let kept = match feed.shape() {
+            Shape::Open(branches) if branches.look_up(node).is_none() => Nodes::default(),
+            _ => self.nodes(local, node.number, node.number)?,
+        };
+        Ok(feed.judge(node, &kept))
     }
 
     /// Whether a header would change its feed's fork evidence. Costs at most one lookup. The
@@ -299,23 +323,31 @@ impl<R: Rows> EntryStore<R> {
         let opened = keyring::try_open(&self.rows, entry)?;
         let entry = opened.as_ref().unwrap_or(entry);
         let (header, node) = (entry.header(), node(entry.header()));
-        if node.number > 1 && self.local(&header.feed()).is_none() {
-            // Don't assign a local number to a feed until its first entry arrives.
-            let (placed, gone) = (Placed::Gap, Vec::new());
-            return Ok(Taken { placed, position: None, is_forked_anew: false, gone });
+        let by_cut = self.judge_by_cut(&header.id());
+        // Don't assign a local number to a feed until its first entry arrives.
+        let is_orphan = node.number > 1 && self.local(&header.feed()).is_none();
+        if let Some(placed) = by_cut.or(is_orphan.then_some(Placed::Gap)).filter(|of| !of.is_new())
+        {
+            let position = self.position(&header.id())?.filter(|_| placed.is_kept());
+            return Ok(Taken { placed, position, is_forked_anew: false, gone: Vec::new() });
         }
         let local = self.register_feed(header.feed(), authority);
-        let level = self.nodes(local, node.number, node.number)?;
-        let reach = match self.at(local).feed.judge(&node, &level) {
-            // Evictions occur only if the entry displaces another, and may then reach up to the
-            // feed's tip.
-            Placed::Lowered { .. } | Placed::Replaced { .. } => u64::MAX,
-            _ => node.number,
+        let judged = by_cut.map_or_else(|| self.judge_by_feed(local, &node), Ok)?;
+        let kept = match judged {
+            Placed::Appended => Nodes::default(),
+            // Evictions may reach up to the feed's tip.
+            Placed::Lowered { .. } | Placed::Replaced { .. } => {
+                self.nodes(local, node.number, u64::MAX)?
+            }
+            _ => self.nodes(local, node.number, node.number)?,
         };
-        let kept = self.nodes(local, node.number, reach)?;
+        let before = self.at(local).feed.evidence();
+        let fork = documents::fork(&self.at(local).feed);
+        if by_cut.is_some() {
+            self.append_survivor(local, node);
+        }
         let known = self.catalog.at_mut(local);
-        let (before, fork) = (known.feed.evidence(), documents::fork(&known.feed));
-        let placed = known.feed.insert(node, &kept);
+        let placed = by_cut.unwrap_or_else(|| known.feed.insert(node, &kept));
         let evidence = known.feed.evidence();
         let is_forked_anew = evidence != before;
         // Documents use one branch of a forked feed, and need a rebuild only if that choice
@@ -401,7 +433,9 @@ impl<R: Rows> EntryStore<R> {
         let header = entry.header();
         let tip = tip(&header.id());
         let bytes = layout::header_value(self.last, &header.encode());
-        self.resize(bytes.len() + entry.payload().as_bytes().len(), 0)?;
+        let size = bytes.len() + entry.payload().as_bytes().len();
+        self.added += size as u64;
+        self.resize(size, 0)?;
         self.rows.put(layout::header(local, tip), bytes)?;
         if !entry.payload().as_bytes().is_empty() {
             pages::put(&mut self.rows, self.last, 0, entry.payload().as_bytes())?;
@@ -421,7 +455,8 @@ impl<R: Rows> EntryStore<R> {
     /// Applies the most recently stored entry to the collections.
     fn apply(&mut self, local: u32, entry: &Entry) -> Result<(), R::Error> {
         let (id, batch) = (entry.header().id(), map::Batch::of(entry, self.last));
-        if !has_tag_collision(&id, &self.nodes(local, id.number, id.number)?) {
+        let is_alone = self.at(local).feed.evidence().is_none();
+        if is_alone || !has_tag_collision(&id, &self.nodes(local, id.number, id.number)?) {
             return map::apply(&batch, &mut self.rows, &self.catalog);
         }
         batch.collections().iter().try_for_each(|collection| self.make_stale(collection))
@@ -624,7 +659,7 @@ pub fn last<B: Base>(rows: &B) -> Result<Position, B::Error> {
 }
 
 /// Returns an entry's operations on maps, sets, counters and registers, with their dots.
-fn map_ops(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
+pub(crate) fn map_ops(entry: &Entry) -> impl Iterator<Item = (Dot, &Collection, Op)> {
     let id = entry.header().id();
     (0..).zip(entry.plain().ops()).filter_map(move |(index, (collection, bytes))| {
         let op = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind()))?;

@@ -84,6 +84,10 @@
 //!     counts on it, in the same commit. It also keeps what a remaining writer cites. It signs none
 //!     before its first sync, or while a remaining member is known to run an earlier release. Other
 //!     replicas report their trash, from which a user can have a keep signed.
+//! 22. **[Checkpoints](crate::proto::checkpoint)** travel beside the feeds. Keeping replicas tell
+//!     each other which ones they hold, and fetch them page by page before they ask for entries. A
+//!     peer is sent nothing across a gap that it doesn't know of. Dropped entries are deleted once
+//!     all that the owner had seen has arrived, or after an hour if no peer has it.
 //!
 //! Invariants: two replicas with equal digests retain the same entries. An entry reported as
 //! written or acknowledged survives every crash, unless a [fork](crate::proto::feed) rule evicts
@@ -109,6 +113,7 @@
 //! | `Warnings` | what users are told, and until when | 17 |
 //! | `Repairs` | what is written again after removals, forks and compactions | 18, 19 |
 //! | `Keeping` | whether this node signs keeps | 21 |
+//! | `Checkpointing` | whether a checkpoint pays, and the key that signs it | 22 |
 //! | `Encryption` | the current key, and who still lacks keys | 20 |
 //!
 //! A `Writer` borrows the parts that a local entry needs, for the time of one input.
@@ -125,15 +130,19 @@ mod branch_limiter;
 #[cfg(feature = "net")]
 mod cards;
 mod carrying;
+mod checkpointing;
 mod clock;
 mod commits;
 mod delivery;
+mod displaced;
 mod encryption;
 mod incoming;
 mod keeping;
 mod late_feeds;
 mod limits;
 mod outbox;
+#[cfg(feature = "net")]
+mod packs;
 mod random;
 mod reissuing;
 mod rescuing;
@@ -157,6 +166,7 @@ use aether_core::{Protocol, PublicKey, SecretKey, Time};
 use self::{
     branch_limiter::BranchLimiter,
     carrying::Carrying,
+    checkpointing::Checkpointing,
     clock::WallClock,
     commits::{Commits, Synced},
     encryption::Encryption,
@@ -245,6 +255,7 @@ pub struct Replica<B: Base> {
     branch_limiter: BranchLimiter,
     repairs: Repairs,
     keeping: Keeping,
+    checkpointing: Checkpointing,
     /// Whether this node's person has had their keepers delete the space.
     is_forgotten: bool,
     doubt: Doubt,
@@ -283,6 +294,7 @@ impl<B: Base> Replica<B> {
             branch_limiter: BranchLimiter::default(),
             repairs: Repairs::default(),
             keeping: Keeping::default(),
+            checkpointing: Checkpointing::default(),
             is_forgotten: false,
             doubt: Doubt::default(),
             keeper_quota: KeeperQuota::default(),
@@ -308,6 +320,7 @@ impl<B: Base> Replica<B> {
         self.pass_on_changes(Time::ZERO);
         self.role.load(&self.log)?;
         self.keeping = Keeping::load(self.log.store().rows())?;
+        self.checkpointing = Checkpointing::load(self.log.store().rows(), self.log.store().last())?;
         self.doubt = Doubt::load(self.log.store().rows(), self.owns())?;
         self.signers.load_times(&self.log, &self.synced)
     }
@@ -557,6 +570,11 @@ impl<B: Base> Replica<B> {
         }
         let (sessions, mut cx) = self.sessions(now);
         sessions.after_input(&mut cx);
+        self.log
+            .review_checkpoints(now, |feeds| self.sessions.is_caught_up_in(&self.synced, feeds));
+        if self.log.news().is_dropped {
+            self.checkpointing.on_dropped();
+        }
         self.encryption.schedule_pass(now, &mut self.log, &mut self.random);
         self.doubt.store(self.log.store_mut().rows_mut())
     }

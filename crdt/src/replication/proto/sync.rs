@@ -26,7 +26,8 @@
 //! 5. **Versions.** Each hello states a version. Replicas of version 2 send each other [`Notice`]s,
 //!    and stop comparing while they are equal. Between replicas of version 3, flights 3 and 4 have
 //!    no entries: the one that lacks some [asks](Notice::Want) for them, at a time that it chooses.
-//!    Only a replica of version 4 is sent [keeps](crate::proto::entry::AccessOp::Keep).
+//!    Only a replica of version 4 is sent [keeps](crate::proto::entry::AccessOp::Keep) and
+//!    [checkpoints](crate::proto::checkpoint).
 //!
 //! This module has the building blocks of a session. The caller decides which entries to accept and
 //! when to send a hello.

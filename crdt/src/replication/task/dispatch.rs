@@ -60,6 +60,7 @@ impl Driver {
                 let _ = reply.send(self.open_space(genesis, listing));
             }
             Request::List { reply } => drop(reply.send(self.users_spaces())),
+            Request::EarlierPeer { reply } => drop(reply.send(self.earlier_peer())),
             Request::Edit { space, edits, reply } => match active_space(&mut self.spaces, &space) {
                 Some(open) => {
                     self.queued_edits += edits.len();

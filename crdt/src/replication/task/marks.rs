@@ -1,5 +1,6 @@
-//! Marking the spaces that have keeps, which earlier releases can't open. `aether upgrade check`
-//! can't read the store of a running node, so each has a file in `kept-spaces`, with its id.
+//! Marking the spaces that have keeps or checkpoints, which earlier releases can't open. `aether
+//! upgrade check` can't read the store of a running node, so each has a file in `kept-spaces`, with
+//! its id.
 
 use std::fs;
 
@@ -9,12 +10,13 @@ use super::Driver;
 use crate::log::proto::id::SpaceId;
 
 impl Driver {
-    /// Marks a space before its first keep is stored. The space works without that.
+    /// Marks a space before its first keep or checkpoint is stored. The space works without that.
     pub(super) fn mark_keeps(&mut self, space: SpaceId) {
         let Some((open, data)) = self.spaces.get_mut(&space).zip(self.data.as_ref()) else {
             return;
         };
-        if open.is_marked || !open.replica.access().has_keeps() {
+        let is_newer = open.replica.access().has_keeps() || open.replica.book().has_checkpoints();
+        if open.is_marked || !is_newer {
             return;
         }
         open.is_marked = true;

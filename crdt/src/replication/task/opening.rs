@@ -109,6 +109,7 @@ impl Driver {
             disk: DiskCheck::UNKNOWN,
             keeper_quota: DEFAULT_KEEPER_QUOTA,
             changed: Default::default(),
+            unsurveyed: Default::default(),
             faults,
             stopped: None,
             store,
@@ -206,6 +207,7 @@ impl Driver {
             events: weak_events,
             documents,
             names: Default::default(),
+            small_survey: Default::default(),
         };
         let open = OpenSpace {
             replica,

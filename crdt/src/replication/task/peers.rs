@@ -10,11 +10,13 @@ use super::{Driver, OpenSpace};
 use crate::{
     log::proto::id::SpaceId,
     replication::{
-        link::{Event, Frame, VERSION, tag},
+        link::{EXTENDED_VERSION, Event, Frame, VERSION, tag},
         outbox::Outbox,
+        pack::{self, Pack},
         proto::{
             offers::{MAX_OFFERS, Offers, Step, Steps, tag_prefix},
             replica::{Fault, Input},
+            sync::Message,
         },
     },
 };
@@ -91,7 +93,7 @@ impl Driver {
     fn on_frame(&mut self, peer: PeerId, frame: Frame) {
         let Some(link) = self.links.get_mut(&peer) else { return };
         let key = link.key;
-        let is_ambiguous = link.version < VERSION
+        let is_ambiguous = link.version < EXTENDED_VERSION
             && matches!(frame, Frame::End(prefix) if link.offers.is_unconfirmed(prefix));
         if is_ambiguous {
             self.relink(peer);
@@ -114,8 +116,21 @@ impl Driver {
                 let Some(space) = link.offers.on_message(prefix) else { return };
                 return self.handle(space, Input::Message { from: key, bytes: bytes.into() });
             }
+            Frame::Entries(prefix, pack) => {
+                let Some(space) = link.offers.on_message(prefix) else { return };
+                return self.on_pack(space, key, pack);
+            }
         };
         self.take_steps(&peer, steps);
+    }
+
+    fn on_pack(&mut self, space: SpaceId, from: PublicKey, pack: Pack) {
+        self.pause_on_congested(space);
+        let now = self.now();
+        if let Some(open) = self.spaces.get_mut(&space) {
+            open.replica.receive_entries(now, from, pack.first, pack.entries, pack.checked);
+            self.drain(space);
+        }
     }
 
     fn take_steps(&mut self, peer: &PeerId, steps: Steps<SpaceId>) {
@@ -185,7 +200,29 @@ impl Driver {
         self.links.contains_key(&peer).then_some(peer)
     }
 
-    pub(super) fn send(&mut self, space: SpaceId, to: &PublicKey, message: Vec<u8>) {
+    /// Sends a replica's message. A small entry takes those that follow it along, in a pack.
+    pub(super) fn send_message(&mut self, space: SpaceId, to: &PublicKey, message: Message) {
+        let peer = self.link_of(to).filter(|peer| self.links[peer].version >= VERSION);
+        let mut following = Vec::new();
+        if let (Some(_), Some(open), Message::Entry { header, payload, .. }) =
+            (peer, self.spaces.get_mut(&space), &message)
+            && pack::is_small(header, payload)
+        {
+            let next = || open.replica.poll_entry_to(to, pack::is_small);
+            following.extend(std::iter::from_fn(next).take(pack::MAX_ENTRIES - 1));
+        }
+        match (peer, message) {
+            (Some(peer), Message::Entry { n, header, payload }) if !following.is_empty() => {
+                following.insert(0, (header.into(), payload.into()));
+                let pack = Pack { first: n, entries: following, checked: Vec::new() };
+                let ours = tag_prefix(&tag(&space, &self.key.public(), to));
+                self.queue(&peer, Frame::Entries(ours, pack));
+            }
+            (_, message) => self.send(space, to, message.encode()),
+        }
+    }
+
+    fn send(&mut self, space: SpaceId, to: &PublicKey, message: Vec<u8>) {
         let Some(peer) = self.link_of(to) else { return };
         let ours = tag_prefix(&tag(&space, &self.key.public(), to));
         self.queue(&peer, Frame::Message(ours, message.into()));
@@ -225,7 +262,12 @@ impl Driver {
 
     /// Whether a linked peer runs an older release. That is known before any session starts.
     pub(super) fn is_old_peer(&self, key: &PublicKey) -> bool {
-        self.link_of(key).is_some_and(|peer| self.links[&peer].version < VERSION)
+        self.link_of(key).is_some_and(|peer| self.links[&peer].version < EXTENDED_VERSION)
+    }
+
+    /// Returns a linked peer that runs any earlier release.
+    pub(super) fn earlier_peer(&self) -> Option<PeerId> {
+        self.links.iter().find_map(|(peer, link)| (link.version < VERSION).then_some(*peer))
     }
 
     /// Handles a closed session: restarts it, or drops the link if the peer was at fault.

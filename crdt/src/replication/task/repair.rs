@@ -173,6 +173,14 @@ impl<'a> SpaceRepair<'a> {
     ) -> Result<(), RepairError> {
         let rows = SpaceStore::new(old.clone(), self.storage.number());
         let (mut found, mut witnesses, mut staged) = (Vec::new(), BTreeMap::new(), Vec::new());
+        for row in rows.salvage(&salvage::PAGES) {
+            match row {
+                Ok((_, payload)) => {
+                    self.offer(vec![Record::Entry { header: Vec::new(), payload }])?;
+                }
+                Err(_) => self.done.lost += 1,
+            }
+        }
         for first in salvage::KEPT {
             for row in rows.salvage(&[first]) {
                 let Ok((row, value)) = row else {
@@ -259,7 +267,7 @@ impl<'a> SpaceRepair<'a> {
         match salvage::read(&entry.row, &value?) {
             Some(Salvaged::Entry { position, header }) => {
                 let entries = self.replica.book();
-                let gone = |header: &Header| entries.is_discarded(&header.feed(), header.number());
+                let gone = |header: &Header| entries.is_gone(&header.feed(), header.number());
                 salvage::entry(rows, position, header, gone).ok().flatten()
             }
             _ => None,

@@ -37,9 +37,9 @@ pub(super) fn problem(warning: &Warning) -> Problem {
         Warning::Refused { peer, .. } | Warning::LacksLateFeeds { peer } => {
             (ProblemKind::Refused, Some(peer))
         }
-        Warning::Different { peer, .. } | Warning::LacksKeeps { peer } => {
-            (ProblemKind::Different, Some(peer))
-        }
+        Warning::Different { peer, .. }
+        | Warning::LacksKeeps { peer }
+        | Warning::LacksCheckpoints { peer } => (ProblemKind::Different, Some(peer)),
         Warning::Older { peer } => (ProblemKind::OlderRelease, Some(peer)),
     };
     Problem { kind, peer: peer.map(peer_id), message: describe(warning, wall()) }
@@ -110,6 +110,11 @@ fn describe(warning: &Warning, now: Wall) -> String {
         Warning::LacksKeeps { peer } => format!(
             "peer {} runs an older release, so it lacks writes of removed members that the other \
              nodes have kept: upgrade it, and they arrive",
+            peer_id(peer)
+        ),
+        Warning::LacksCheckpoints { peer } => format!(
+            "peer {} runs an older release, which can't join or catch up with a space that has \
+             checkpoints: upgrade it",
             peer_id(peer)
         ),
         Warning::RevokedTooMuch { author } => {

@@ -14,7 +14,7 @@ use crate::{
     attachments::{Attachments, NAMES_MAP},
     documents::leases_name,
     log::proto::{
-        directory::{self, DELETED, DOCUMENTS, MAP_WRITERS, MAPS, RECORDS, Record},
+        directory::{self, DELETED, DOCUMENTS, MAP_WRITERS, MAPS, RECORDS, RENEWED, Record},
         entry::{Collection, KEPT_FILES, Kind},
         id::Position,
         map::{self, Action, Change, Edit, Keys, Op},
@@ -35,7 +35,7 @@ pub(super) static RESTORED: LazyLock<Collection> =
 static HIDDEN: LazyLock<Vec<Collection>> = LazyLock::new(|| {
     let maps = ["authors", "bylines", "guests", "people", "replays", "restored"];
     let maps = maps.map(|name| Collection::new(Kind::Map, &format!("aether {name}")));
-    [*DELETED, *DOCUMENTS, *KEPT_FILES, *MAPS, *MAP_WRITERS, *RECORDS]
+    [*DELETED, *DOCUMENTS, *KEPT_FILES, *MAPS, *MAP_WRITERS, *RECORDS, *RENEWED]
         .into_iter()
         .chain(maps)
         .collect()

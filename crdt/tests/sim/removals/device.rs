@@ -22,7 +22,7 @@ use super::{editor::Editor, network::OWNER};
 pub(super) type Disk = BTreeMap<Vec<u8>, Vec<u8>>;
 
 pub(super) const WALL: Wall = Wall::from_millis(1_800_000_000_000);
-const OWNER_KEY: usize = 7;
+pub(super) const OWNER_KEY: usize = 7;
 
 pub(super) static KEYS: LazyLock<Vec<SecretKey>> =
     LazyLock::new(|| (1..=8).map(|seed| SecretKey::from_bytes([seed; 32])).collect());
@@ -30,6 +30,8 @@ pub(super) static KEYS: LazyLock<Vec<SecretKey>> =
 /// The kind of space that a thread's devices have.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Setting {
+    /// Like the next, with replicas that sign keeps and take checkpoints.
+    Checkpointed,
     Granted,
     Private,
     /// A private space whose server is a keeper.
@@ -43,7 +45,7 @@ thread_local! {
 }
 
 pub(super) fn genesis() -> Genesis {
-    let mode = if SETTING.get() == Setting::Granted { Mode::Granted } else { Mode::Private };
+    let mode = if SETTING.get() <= Setting::Granted { Mode::Granted } else { Mode::Private };
     Genesis::new(mode, [7; 16], "notes", [KEYS[OWNER_KEY].public()]).unwrap()
 }
 
@@ -78,8 +80,8 @@ fn open(number: usize, disk: Disk, tips: impl IntoIterator<Item = EntryId>) -> R
     let mut seed = [u8::try_from(number).unwrap(); 32];
     seed[..8].copy_from_slice(&(disk.len() as u64).to_be_bytes());
     let replica = Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap();
-    let mut replica =
-        if SETTING.get() == Setting::Keeping { replica.keeping() } else { replica.asking() };
+    let keeps = matches!(SETTING.get(), Setting::Keeping | Setting::Checkpointed);
+    let mut replica = if keeps { replica.keeping() } else { replica.asking() };
     replica.handle(Time::ZERO, Input::Wall(WALL));
     replica
 }

@@ -89,7 +89,7 @@ impl Network {
         is_written
     }
 
-    fn pass(&mut self, time: Duration) {
+    pub(super) fn pass(&mut self, time: Duration) {
         for device in &mut self.devices {
             device.now = device.now + time;
             device.tick();
@@ -101,14 +101,14 @@ impl Network {
         self.pass(Duration::from_secs(3600));
     }
 
-    fn connect(&mut self, one: usize, other: usize) {
+    pub(super) fn connect(&mut self, one: usize, other: usize) {
         self.story.push(format!("{one} meets {other}"));
         self.devices[one].handle(Input::Connected { peer: KEYS[other].public(), opens: true });
         self.devices[other].handle(Input::Connected { peer: KEYS[one].public(), opens: false });
     }
 
     /// Delivers a message in each direction. Returns whether there was any.
-    fn deliver(&mut self, one: usize, other: usize) -> bool {
+    pub(super) fn deliver(&mut self, one: usize, other: usize) -> bool {
         let before = self.messages;
         for (from, to) in [(one, other), (other, one)] {
             if let Some(bytes) = self.devices[from].outbox.pop_front() {
@@ -175,7 +175,7 @@ impl Network {
     /// returns that device.
     pub(super) fn agreed(&mut self, members: &[usize]) -> Device {
         // Only a member's key opens a private archive.
-        let mut late = founded(if SETTING.get() == Setting::Granted { DEVICES } else { SERVER });
+        let mut late = founded(if SETTING.get() <= Setting::Granted { DEVICES } else { SERVER });
         late.now = self.devices[OWNER].now;
         late.import(self.devices[OWNER].replica.base_mut().clone());
         late.tick();

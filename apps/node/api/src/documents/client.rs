@@ -101,6 +101,16 @@ impl Client {
         self.json(self.http.post(url).json(&DocumentCopy { to: to.to_owned() })).await
     }
 
+    /// Continues a document under its name with its present content, and without its history.
+    pub async fn renew_document(
+        &self,
+        space: &str,
+        document: &str,
+    ) -> Result<DocumentVersion, ClientError> {
+        // No timeout: a large document can take long.
+        self.json(self.http.post(self.document_url(space, document, Some("renew"))?)).await
+    }
+
     /// Deletes a document with its history, on all nodes.
     pub async fn delete_document(&self, space: &str, document: &str) -> Result<(), ClientError> {
         let url = self.document_url(space, document, None)?;

@@ -214,6 +214,18 @@ impl Client {
         self.json(words.into_iter().fold(self.http.post(url), with_words)).await
     }
 
+    /// Makes a checkpoint of a space now, and lets its owners make later ones unasked. `words` are
+    /// the recovery words of a person who owns the space.
+    pub async fn checkpoint_space(
+        &self,
+        space: &str,
+        words: Option<&str>,
+    ) -> Result<(), ClientError> {
+        let url = self.path(["v1", "spaces", space, "checkpoint"])?;
+        // No timeout: the node reads the whole space.
+        self.send(words.into_iter().fold(self.http.post(url), with_words)).await.map(drop)
+    }
+
     /// Lists the members of a space.
     pub async fn space_members(&self, space: &str) -> Result<SpaceMembers, ClientError> {
         let url = self.path(["v1", "spaces", space, "members"])?;

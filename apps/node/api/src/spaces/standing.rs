@@ -16,6 +16,23 @@ pub struct SpaceStanding {
     pub _non_exhaustive: (),
 }
 
+/// The bytes of a space's entries on one node, without attachments and before compression. In a
+/// space above 1 MiB, the latest writes all count as live.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SpaceBytes {
+    /// The entries that the present state depends on.
+    pub live: u64,
+    /// The entries that it no longer depends on, which a checkpoint drops.
+    pub dead: u64,
+    /// Revoked entries, and in a private space what was deleted or replaced.
+    pub trashed: u64,
+    /// Whether the space has checkpoints, or will have when one pays.
+    pub has_checkpoints: bool,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
 /// Something that the user of a space should know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceProblem {

@@ -16,7 +16,7 @@ pub const RECOVERED: Mark = Mark("recovered");
 pub const NEW_RULES: Mark = Mark("new-rules");
 /// The group is a ledger of the second edition, or a chain that begins at a height.
 pub const NEWER_RULES: Mark = Mark("newer-rules");
-/// A space has keeps. The library writes these files, each with the space's id.
+/// A space has keeps or checkpoints. The library writes these files, each with the space's id.
 pub const KEPT_SPACES: Mark = Mark("kept-spaces");
 
 /// The oldest release that has a group's rules.

@@ -64,15 +64,17 @@ pub enum Doc {
     Redo(DocArgs),
     /// Copy the current content to a new document, without the history
     ///
-    /// A document retains everything ever written to it, so copying is the way to shrink it. Ask
-    /// all users to switch to the copy: they are not notified, and later edits to the old document
-    /// don't reach the copy.
+    /// Later edits to the old document don't reach the copy.
     Copy {
         #[command(flatten)]
         paper: DocArgs,
         /// The name of the new document
         to: String,
     },
+    /// Continue a document under its name, without the history that fills it
+    ///
+    /// The earlier document goes to the space's trash, and so do edits of nodes that are away.
+    Renew(DocArgs),
     /// Delete a document with its history, on all nodes
     ///
     /// The deletion wins over concurrent edits, and can't be undone. The bytes leave the disks when

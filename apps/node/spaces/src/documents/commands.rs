@@ -69,6 +69,7 @@ async fn run(common: &Common, command: Doc) -> anyhow::Result<()> {
             print_undo_result(common, node.explain(turn)?, none)
         }
         Doc::Copy { paper: doc, to } => copy(common, &doc, &to).await,
+        Doc::Renew(doc) => renew(common, &doc).await,
         Doc::Delete { paper: doc, yes } => {
             let node = connect(common, &doc)?;
             if !yes {
@@ -78,6 +79,20 @@ async fn run(common: &Common, command: Doc) -> anyhow::Result<()> {
         }
         Doc::Presence(args) => presence::presence(common, &args).await,
     }
+}
+
+async fn renew(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
+    let node = connect(common, doc)?;
+    let renewed = node.explain(node.client.renew_document(&doc.space, &doc.name).await)?;
+    match common.output {
+        Output::Json => output::json(&renewed)?,
+        Output::Table => output::note(&output::sanitize(&format!(
+            "{} goes on without its history; `aether space trash {}` has the earlier document, \
+             and gets the edits of nodes that are away",
+            doc.name, doc.space
+        ))),
+    }
+    Ok(())
 }
 
 async fn copy(common: &Common, doc: &DocArgs, to: &str) -> anyhow::Result<()> {
@@ -195,8 +210,8 @@ fn nearly_full(space: &str, name: &str, written: &DocumentVersion) -> Option<Str
     let space = output::sanitize(space);
     let name = output::sanitize(name);
     Some(format!(
-        "{name} is {full} % full, including its history; continue in a copy without the history: \
-         `aether doc copy {space} {name} NEW`"
+        "{name} is {full} % full, including its history; go on without the history: \
+         `aether doc renew {space} {name}`"
     ))
 }
 
@@ -275,8 +290,6 @@ mod tests {
             |full| nearly_full("team", "notes", &DocumentVersion { version: vec![], full });
         assert_eq!((warning(None), warning(Some(79))), (None, None));
         let warning = warning(Some(80)).unwrap();
-        assert!(
-            warning.contains("80 % full") && warning.contains("aether doc copy team notes NEW")
-        );
+        assert!(warning.contains("80 % full") && warning.contains("aether doc renew team notes"));
     }
 }

@@ -73,6 +73,7 @@ pub(super) fn table() -> Routes {
         .writer(routes!(changes::lease))
         .with(Role::Writer, Input::LARGE, routes!(changes::submit))
         .writer(routes!(copy::copy))
+        .writer(routes!(copy::renew))
         .writer(routes!(delete::delete))
         .writer(routes!(undo))
         .writer(routes!(redo))
@@ -459,8 +460,7 @@ async fn is_full(document: &Handle, more: usize) -> Result<bool, DocumentError> 
 fn full_problem(space: &str, document: &str) -> Problem {
     let detail = format!(
         "document size limit reached, so nothing was written (the whole edit history counts toward \
-         the limit): run `aether doc copy {space} {document} NEW` to copy the current content to a \
-         new document"
+         the limit): run `aether doc renew {space} {document}` to go on without the history"
     );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
 }

@@ -189,6 +189,17 @@ pub enum Space {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Drop old values on all nodes, now and whenever it pays; owners only
+    ///
+    /// A new space does this by itself. Nodes of earlier releases can't join the space afterwards.
+    Checkpoint {
+        /// The space's id or name
+        space: String,
+        #[command(flatten)]
+        owner: OwnerArgs,
+        #[command(flatten)]
+        remote: Remote,
+    },
     /// Reclaim the storage of overwritten and removed data on all nodes; owners only
     ///
     /// Readable data is unaffected, as are the histories of documents that weren't deleted.

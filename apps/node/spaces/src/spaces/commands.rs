@@ -2,6 +2,7 @@
 
 mod archive;
 pub(crate) mod members;
+mod size;
 mod trash;
 pub(crate) mod watch;
 
@@ -17,7 +18,6 @@ use aether_node_frame::terminal::{
 };
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
-use indicatif::HumanBytes;
 
 use super::{cli::Space, words::OwnerArgs};
 
@@ -79,8 +79,11 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         Space::Import { file, decrypt, remote } => {
             archive::import(common, &remote, &file, &decrypt).await
         }
+        Space::Checkpoint { space, owner, remote } => {
+            size::checkpoint(&connect(remote)?, &space, owner.read()?).await
+        }
         Space::Compact { space, dry_run, owner, remote } => {
-            compact(common, &remote, &space, dry_run, owner.read()?).await
+            size::compact(common, &remote, &space, dry_run, owner.read()?).await
         }
         Space::Close { space, remote } => close(&connect(remote)?, &space).await,
         Space::Open { space, remote } => {
@@ -285,29 +288,6 @@ async fn delete(node: &Connected, space: &str, yes: bool) -> anyhow::Result<()> 
     node.explain(node.client.delete_space(space).await)
 }
 
-async fn compact(
-    common: &Common,
-    remote: &Remote,
-    space: &str,
-    dry_run: bool,
-    words: Option<String>,
-) -> anyhow::Result<()> {
-    let node = Connected::new(common, remote)?;
-    let bar = archive::spinner("{spinner} looking for reclaimable data, {elapsed}");
-    bar.enable_steady_tick(Duration::from_millis(100));
-    let compacted = node.client.compact_space_as(space, dry_run, words.as_deref()).await;
-    bar.finish_and_clear();
-    let compacted = explain_owner(&node, space, words.is_some(), compacted).await?;
-    unchanged::note_if(!dry_run && compacted.entries == 0, "there is nothing to reclaim");
-    if common.output == Output::Json {
-        return Ok(output::json(&compacted)?);
-    }
-    let types::SpaceCompacted { entries, bytes } = compacted;
-    let goes = if dry_run { "would remove" } else { "removing" };
-    output::note(&format!("{goes} the payloads of {entries} entries ({})", HumanBytes(bytes)));
-    Ok(())
-}
-
 /// Prompts the user to confirm a deletion by typing the name again.
 pub(crate) fn confirm(name: &str, effect: &str) -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
@@ -348,6 +328,7 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
     ] {
         table.add_row([Cell::new(name), value]);
     }
+    table.add_rows(size::rows(&node, &space.id).await);
     output::line(&table.trim_fmt())?;
     status.warnings.iter().for_each(|warning| output::note(&output::sanitize(warning)));
     // An older node lacks the route.

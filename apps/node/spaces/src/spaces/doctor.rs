@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use aether_crdt::{Space, Spaces};
+use aether_crdt::{Footprint, Space, Spaces};
 use aether_node_api::{diagnosis::Finding, spaces::SpaceProblem};
 use aether_node_frame::findings::{info, limited, problem};
 use futures::future::join_all;
+use indicatif::HumanBytes;
 
 use super::standing;
 
@@ -21,6 +22,7 @@ pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
         let Ok(status) = space.status().await else { continue };
         let name = space.name();
         findings.extend(check_trash(space).await.filter(|_| standing.role.is_some()));
+        findings.extend(check_size(space).await);
         problems.extend(standing.problems.into_iter().map(|found| (name.to_owned(), found)));
         if status.has_failed {
             let says = format!("{name}: a write to the disk failed, and nothing more is stored");
@@ -47,6 +49,18 @@ async fn check_trash(space: &Space) -> Option<Finding> {
         space.name()
     );
     Some(info("spaces", &says, None))
+}
+
+async fn check_size(space: &Space) -> Option<Finding> {
+    let size = space.footprint().await.ok().filter(Footprint::is_mostly_dead)?;
+    let says = format!(
+        "{}: {} are overwritten or removed values, and {} are live",
+        space.name(),
+        HumanBytes(size.dead),
+        HumanBytes(size.live)
+    );
+    let advice = format!("on an owner's node, run `aether space checkpoint {}`", space.id());
+    (!size.has_checkpoints).then(|| info("spaces", &says, Some(&advice)))
 }
 
 async fn check_keeper(space: &Space) -> Option<Finding> {

@@ -93,6 +93,7 @@ pub(super) fn table() -> Routes {
         .admin(routes!(invites::uninvite))
         .admin(routes!(trash::empty))
         .admin(routes!(lifecycle::close))
+        .admin(routes!(compaction::checkpoint))
         .admin(routes!(compaction::compact))
         .admin(routes!(lifecycle::open_again))
         .admin(routes!(lifecycle::delete))

@@ -2,7 +2,7 @@
 
 import { Empty } from "../../common/actions.js";
 import { route } from "../../common/api.js";
-import { NONE, count, grouped, plural, shortId, sum } from "../../common/format.js";
+import { NONE, bytes, count, grouped, plural, shortId, sum } from "../../common/format.js";
 import { Mark, Title } from "../../common/marks.js";
 import type {
   Space,
@@ -189,6 +189,9 @@ export function OneSpace({ id }: { id: string }) {
               ["Role", ({ replica }) => replica.role ?? NONE],
               ["Peers", ({ replica }) => count(replica.peers.length), "number"],
               ["Entries", ({ replica }) => count(sum(replica.tips, (tip) => tip.number)), "number"],
+              ["Live", ({ replica }) => bytes(replica.bytes?.live), "number"],
+              ["Dead", ({ replica }) => bytes(replica.bytes?.dead), "number"],
+              ["Trashed", ({ replica }) => bytes(replica.bytes?.trashed), "number"],
               ["Lacks", (row) => <Lacks {...row} />, "text"],
             ]}
           />

@@ -39,6 +39,15 @@ impl Pinned {
         Self { kept, ..self }
     }
 
+    /// Returns the same pins with other tips.
+    pub(crate) fn map(&self, map: impl Fn(Tip) -> Tip) -> Self {
+        let removals = self.removals.iter().map(|pins| RemovalPins {
+            removal: pins.removal,
+            tips: pins.tips.iter().copied().map(&map).collect(),
+        });
+        Self { removals: removals.collect(), kept: self.kept().map(&map).collect() }
+    }
+
     /// Returns the last entries of the stored chains that keeps name, in ascending order.
     pub fn kept(&self) -> impl Iterator<Item = Tip> {
         self.kept.iter().copied()

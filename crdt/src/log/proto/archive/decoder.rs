@@ -4,7 +4,7 @@ use aether_core::{BlobId, Hash, Hasher, wire::Reader};
 
 use super::{
     ARCHIVE, CHECKSUM_LEN, CREDENTIAL, Contents, END, ENTRY, EVIDENCE, FilePiece, HEAD_LEN, MAGIC,
-    MAX_BODY, PIECE, PREAMBLE_LEN, Record, VERSION, checksum,
+    MAX_BODY, PAGE, PIECE, PREAMBLE_LEN, Record, VERSION, checksum,
 };
 use crate::log::proto::{
     entry::{MAX_HEADER, MAX_PAYLOAD},
@@ -181,6 +181,8 @@ impl Decoder {
             CREDENTIAL => {
                 (body.len() <= MAX_HEADER).then(|| Record::Credential { header: body.to_vec() })
             }
+            PAGE => (body.len() <= MAX_PAYLOAD)
+                .then(|| Record::Entry { header: Vec::new(), payload: body.to_vec() }),
             PIECE => {
                 pieces.push(read_piece(body).ok_or(ArchiveError::Malformed { record })?);
                 return Ok(None);

@@ -26,6 +26,8 @@ type EntryRef = (Position, u32, Tip);
 /// The phase of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
+    /// The checkpoints, with the number of those that are done, and the index of the next page.
+    Pages(usize, u32),
     /// Owners' own feeds, which cite nothing and list the discarded payloads of other feeds.
     Owners,
     /// All other entries, in ingestion order.
@@ -80,7 +82,7 @@ impl<B: Base> Export<B> {
             owners,
             contents: encoder.contents(),
             encoder: Some(encoder),
-            stage: Stage::Owners,
+            stage: Stage::Pages(0, 0),
             at: Position::ZERO,
             queue,
             ready: [front].into(),
@@ -133,6 +135,7 @@ impl<B: Base> Export<B> {
     /// Visits one entry. Returns whether there is work left.
     fn step(&mut self) -> Result<bool, B::Error> {
         match self.stage {
+            Stage::Pages(done, index) => self.stage = self.emit_page(done, index)?,
             Stage::Owners => match self.queue.pop_front() {
                 Some(named) => drop(self.visit(named, false)?),
                 None => self.stage = Stage::Order,
@@ -163,6 +166,18 @@ impl<B: Base> Export<B> {
         Ok(true)
     }
 
+    /// Returns the next stage.
+    fn emit_page(&mut self, done: usize, index: u32) -> Result<Stage, B::Error> {
+        let Some(label) = self.store.checkpoints().labels().get(done).copied() else {
+            return Ok(Stage::Owners);
+        };
+        let Some(payload) = self.store.page(&label.id, index)? else {
+            return Ok(Stage::Pages(done + 1, 0));
+        };
+        self.emit(&Record::Entry { header: Vec::new(), payload });
+        Ok(Stage::Pages(done, index + 1))
+    }
+
     fn start_pass(&mut self) {
         self.rounds += 1;
         self.stage = match self.waiting.len() {
@@ -189,7 +204,8 @@ impl<B: Base> Export<B> {
     /// Emits an entry, unless it must be deferred. Returns whether it was emitted.
     fn visit(&mut self, named: EntryRef, may_wait: bool) -> Result<bool, B::Error> {
         let (_, local, tip) = named;
-        let Some(stored) = self.store.stored(&Walker::new(local, tip, 0))? else {
+        let stored = self.store.stored(&Walker::new(local, tip, 0))?;
+        let Some(stored) = stored.filter(|of| !self.store.is_below(&of.id)) else {
             return Ok(false);
         };
         let header =
@@ -246,10 +262,11 @@ impl<B: Base> Export<B> {
             Some(Authority::Grant(grant)) => Some(grant),
             _ => None,
         };
-        if header.parent().iter().chain(&grant).any(|id| self.waiting_ids.contains(id)) {
+        if self.store.parent_of(header).iter().chain(&grant).any(|id| self.waiting_ids.contains(id))
+        {
             return Ok(true);
         }
-        for cited in header.frontier() {
+        for cited in header.frontier().iter().filter(|cited| !self.store.is_below(cited)) {
             if self.waiting_ids.contains(cited) {
                 return Ok(true);
             }

@@ -31,6 +31,8 @@ pub(crate) enum Table {
     Trash = 32,
     /// The second byte is a [`KeepingTable`].
     Keeping = 33,
+    /// The second byte is a [`CheckpointTable`].
+    Checkpoints = 34,
     Origins = 40,
     CheckedPosition = 41,
     RestoredOwner = 42,
@@ -90,5 +92,23 @@ pub(crate) enum KeepingTable {
 impl KeepingTable {
     pub(crate) const fn prefix(self) -> [u8; 2] {
         [Table::Keeping.byte(), self as u8]
+    }
+}
+
+/// The second byte of the rows about checkpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum CheckpointTable {
+    Pages = 0,
+    Unswept = 1,
+    Swept = 2,
+    Enabled = 3,
+    SharedKey = 4,
+    Survey = 5,
+}
+
+impl CheckpointTable {
+    pub(crate) const fn prefix(self) -> [u8; 2] {
+        [Table::Checkpoints.byte(), self as u8]
     }
 }

@@ -3,12 +3,14 @@
 use std::{
     collections::BTreeMap,
     ops::{Range, RangeInclusive},
+    sync::Arc,
 };
 
 use aether_core::PublicKey;
 
 use super::{layout, restore};
 use crate::log::proto::{
+    checkpoint::{Checkpoint, Cut},
     entry::Authority,
     feed::{Feed, Shape, Tip},
     id::{Dot, EntryId, FeedId, Position},
@@ -47,6 +49,8 @@ impl FeedRecord {
 pub struct Catalog {
     feeds: Vec<FeedRecord>,
     index: BTreeMap<FeedId, u32>,
+    /// The join of the checkpoints that are held.
+    checkpoint: Checkpoint,
 }
 
 impl Catalog {
@@ -78,6 +82,24 @@ impl Catalog {
     /// No feed has this number.
     pub fn at(&self, local: u32) -> &FeedRecord {
         &self.feeds[to_index(local)]
+    }
+
+    pub(crate) const fn checkpoint(&self) -> &Checkpoint {
+        &self.checkpoint
+    }
+
+    pub(super) fn set_checkpoint(&mut self, checkpoint: Checkpoint) {
+        self.checkpoint = checkpoint;
+    }
+
+    pub(crate) fn cut(&self, feed: &FeedId) -> Option<&Arc<Cut>> {
+        self.checkpoint.cuts.get(feed)
+    }
+
+    /// Returns the highest retained number of a feed, or 0.
+    pub(crate) fn top(&self, feed: &FeedId) -> u64 {
+        let tips = self.known(feed).map(|known| known.feed.tips()).unwrap_or_default();
+        tips.iter().map(|tip| tip.number).max().unwrap_or(0)
     }
 
     /// Whether no entry of a feed is retained.
@@ -149,14 +171,14 @@ impl<R: Base> Entries<R> for Catalog {
 /// applied.
 impl<R: Base> Applied<R> for Catalog {
     fn awaits(&self, rows: &R, dot: &Dot, at: &EntryId) -> Result<bool, R::Error> {
-        let Some(local) = self.local(&dot.feed) else { return Ok(true) };
-        let base = self.at(local).feed.base();
+        let may_arrive = self.cut(&dot.feed).is_none_or(|cut| !cut.drops(dot.number));
+        let Some(local) = self.local(&dot.feed) else { return Ok(may_arrive) };
         let mut latest = None;
         for row in scan_prefix(rows, &layout::headers_of(local, dot.number, dot.tag)) {
             latest = latest.max(Some(layout::read_header(&row?.1).0));
         }
         match latest {
-            None => Ok(dot.number > base.number),
+            None => Ok(may_arrive),
             Some(latest) => Ok(Some(latest) > self.position(rows, at)?),
         }
     }
@@ -172,7 +194,8 @@ impl<R: Base> Applied<R> for Catalog {
         if earlier.number >= later.number {
             return Ok(earlier == *later);
         }
-        if earlier.number <= trunk {
+        let base = self.cut(&later.feed).map_or(0, |cut| cut.base().number);
+        if earlier.number <= trunk.max(base) {
             return Ok(true);
         }
         // The entry is above a fork, so follow parent links down its branch.

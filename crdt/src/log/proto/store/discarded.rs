@@ -1,4 +1,4 @@
-//! Tracking the owners' discards, and dropping the discarded payloads.
+//! Tracking the owners' discards, and deleting what they and checkpoints have dropped.
 //!
 //! A discard is recorded immediately. Stored payloads are dropped later, incrementally, once none
 //! of their values is live on this replica. An entry has an effect if and only if its payload is
@@ -59,17 +59,31 @@ impl Discarded {
 pub(super) struct Discards {
     feeds: BTreeMap<FeedId, Discarded>,
     scan: Option<DropScan>,
+    /// Whether the entries that checkpoints have dropped go too.
+    is_sweeping: bool,
 }
 
 impl Discards {
     pub(super) fn read<R: Rows>(rows: &R) -> Result<Self, R::Error> {
         let rows = scan_prefix(rows, &Table::Discarded.prefix());
         let feeds = rows.map(|row| row.map(|(row, value)| layout::read_discarded(&row, &value)));
-        Ok(Self { feeds: feeds.collect::<Result<_, _>>()?, scan: None })
+        Ok(Self { feeds: feeds.collect::<Result<_, _>>()?, scan: None, is_sweeping: false })
+    }
+
+    /// Leaves the dropped entries alone, since there are new ones.
+    pub(super) fn stop_sweeping(&mut self) {
+        self.is_sweeping = false;
+        self.scan = None;
     }
 
     fn contains(&self, feed: &FeedId, number: u64) -> bool {
         self.feeds.get(feed).is_some_and(|discarded| discarded.contains(number))
+    }
+
+    pub(super) fn covers(&self, feed: &FeedId, run: &Run) -> bool {
+        let runs = self.feeds.get(feed).map_or(&[][..], |discarded| &discarded.runs);
+        let next = runs.get(runs.partition_point(|of| of.last < run.first));
+        next.is_some_and(|of| of.contains(run.first) && of.contains(run.last))
     }
 
     fn is_due(&self) -> bool {
@@ -134,7 +148,22 @@ impl<R: Rows> EntryStore<R> {
 
     /// Whether discarded payloads may still be stored.
     pub fn is_dropping(&self) -> bool {
-        self.discards.is_due()
+        self.discards.is_due() || self.discards.is_sweeping
+    }
+
+    /// Has [`drop_some`](Self::drop_some) delete the entries that checkpoints have dropped, whatever
+    /// their effect. Returns whether that is new work.
+    pub(crate) fn start_sweeping(&mut self) -> bool {
+        let is_new = self.checkpoints.is_unswept() && !self.discards.is_sweeping;
+        if is_new {
+            self.discards.is_sweeping = true;
+            self.discards.scan = None;
+        }
+        is_new
+    }
+
+    fn is_swept(&self, feed: &FeedId, number: u64) -> bool {
+        self.discards.is_sweeping && self.is_cut(feed, number)
     }
 
     /// Records that payloads of a feed are discarded. Returns whether any of them is new.
@@ -192,16 +221,34 @@ impl<R: Rows> EntryStore<R> {
         tip: Tip,
         must: bool,
     ) -> Result<usize, R::Error> {
-        let is_discarded = self.is_discarded(&self.at(local).id, tip.number);
-        if is_discarded != dropping.is_second_pass {
+        let feed = self.at(local).id;
+        let is_swept = self.is_swept(&feed, tip.number);
+        if (is_swept || self.is_discarded(&feed, tip.number)) != dropping.is_second_pass {
             return Ok(0);
         }
+        let visited = self.visit_payload(dropping, at, local, tip, must || is_swept)?;
+        if is_swept {
+            self.sweep(at, local, tip)?;
+        }
+        Ok(visited)
+    }
+
+    /// Indexes a payload in the first pass, and drops it in the second.
+    fn visit_payload(
+        &mut self,
+        dropping: &mut DropScan,
+        at: Position,
+        local: u32,
+        tip: Tip,
+        must: bool,
+    ) -> Result<usize, R::Error> {
         let entry = self.entry(local, tip)?;
         let Some(entry) = entry.filter(|entry| !entry.payload().as_bytes().is_empty()) else {
             return Ok(0);
         };
         let visited = entry.plain().groups().iter().map(Group::len).sum();
-        let is_gone = |feed: &FeedId, number| self.is_discarded(feed, number);
+        let is_gone =
+            |feed: &FeedId, number| self.is_discarded(feed, number) || self.is_swept(feed, number);
         let judged = dropping.keys.liveness(self, &entry, at, is_gone)?;
         if !dropping.is_second_pass {
             if is_linear(self.at(local).feed()) && self.has_effect(local, tip)? {
@@ -228,6 +275,13 @@ impl<R: Rows> EntryStore<R> {
 
     /// Completes the scan after both passes.
     fn finish_scan(&mut self, dropping: &DropScan) -> Result<Dropped, R::Error> {
+        if std::mem::take(&mut self.discards.is_sweeping) {
+            self.checkpoints.set_swept(&mut self.rows)?;
+            if dropping.dropped_live || !self.stale.is_empty() {
+                // Entries that never arrived here have changed the state.
+                self.note_swept(self.last.next())?;
+            }
+        }
         if dropping.has_skipped {
             return Ok(Dropped::Later);
         }
@@ -256,7 +310,7 @@ impl<R: Rows> EntryStore<R> {
         let reissued = FeedId { incarnation: feed.incarnation.wrapping_add(1), ..feed };
         let mut is_deleted = documents::of(entry).next().is_some();
         for document in documents::of(entry) {
-            is_deleted &= directory::is_deleted(&self.rows, document)?;
+            is_deleted &= directory::is_dead(&self.rows, document)?;
         }
         let is_reissued =
             self.catalog.holds_none_of(&feed) && !self.catalog.holds_none_of(&reissued);

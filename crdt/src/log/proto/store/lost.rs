@@ -13,7 +13,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-use aether_core::Domain;
+use aether_core::{Domain, Hash};
 
 use super::{Catalog, Source, changes, documents, entry, visit_entries, walk};
 use crate::log::proto::{
@@ -23,7 +23,7 @@ use crate::log::proto::{
         rewrite::Rewriter,
     },
     entry::Collection,
-    feed::{Branch, Shape},
+    feed::{Branch, Shape, Tip},
     id::{FeedId, Position, SpaceId},
     map::Feeds as _,
     rows::Base,
@@ -34,10 +34,12 @@ const RESCUE: Domain = Domain::new("aether 2026-12 rescue feed v1");
 const MAX_RIVALS: usize = 8;
 
 /// The branch of a forked feed that documents leave out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LosingBranch {
     feed: FeedId,
     branch: Branch,
+    /// Its entries, if it is a checkpoint that makes it lose.
+    displaced: Option<BTreeSet<Hash>>,
 }
 
 /// Returns the range that has a feed and all of its rescue feeds.
@@ -76,7 +78,13 @@ impl LosingBranch {
     /// Returns the losing branch of a feed that is forked and open.
     pub(crate) fn of(catalog: &Catalog, feed: FeedId) -> Option<Self> {
         let Shape::Open(branches) = catalog.known(&feed)?.feed().shape() else { return None };
-        branches.fork().map(|[_, branch]| Self { feed, branch: *branch })
+        branches.fork().map(|[_, branch]| Self { feed, branch: *branch, displaced: None })
+    }
+
+    /// Returns the branch of these ascending entries, which a checkpoint is about to displace.
+    pub(crate) fn displaced(feed: FeedId, entries: &[Tip]) -> Option<Self> {
+        let branch = Branch { head: entries.first()?.hash, tip: *entries.last()? };
+        Some(Self { feed, branch, displaced: Some(entries.iter().map(|tip| tip.hash).collect()) })
     }
 
     /// Returns the documents that the branch changes. Reads all its entries.
@@ -103,7 +111,7 @@ impl LosingBranch {
         space: &SpaceId,
         document: Collection,
     ) -> Result<Lost, B::Error> {
-        let mut log = logged(rows, document)?;
+        let mut log = logged(rows, document, self)?;
         let counted = log.iter().filter(|change| change.counts);
         let mut taken: BTreeSet<Turn> = counted.map(|change| change.outline.turn()).collect();
         let mut changes = retain_complete(&mut log);
@@ -164,9 +172,18 @@ pub(crate) fn has_built_on<B: Base>(
 }
 
 /// Returns a document's changes by their first operation, so each follows its dependencies.
-fn logged<B: Base>(rows: &B, document: Collection) -> Result<Vec<Logged>, B::Error> {
+fn logged<B: Base>(
+    rows: &B,
+    document: Collection,
+    losing: &LosingBranch,
+) -> Result<Vec<Logged>, B::Error> {
     let mut log = BTreeMap::new();
     visit_entries(rows, document, |_, entry, source| {
+        let header = entry.header();
+        let counts = match losing.displaced.as_ref().filter(|_| header.feed() == losing.feed) {
+            Some(displaced) => !displaced.contains(&header.hash()),
+            None => source != Source::LosingBranch,
+        };
         for (form, chunk) in chunks_in(entry, document) {
             let Some(outline) = Outline::of(chunk) else { continue };
             let logged = log.entry((outline.start_op, outline.hash)).or_insert_with(|| Logged {
@@ -176,7 +193,7 @@ fn logged<B: Base>(rows: &B, document: Collection) -> Result<Vec<Logged>, B::Err
                 form,
                 counts: false,
             });
-            logged.counts |= source != Source::LosingBranch;
+            logged.counts |= counts;
         }
     })?;
     Ok(log.into_values().collect())

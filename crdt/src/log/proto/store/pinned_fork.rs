@@ -29,12 +29,14 @@ pub(super) struct PinnedFork {
 #[derive(Clone, Debug)]
 pub(super) struct Choice {
     pub(super) fork: PinnedFork,
+    /// The fork's trunk, or the highest number that a checkpoint has dropped from a chain.
+    trunk: u64,
     above: BTreeSet<Hash>,
 }
 
 impl Choice {
     pub(super) fn has(&self, header: &Header) -> bool {
-        header.number() <= self.fork.trunk || self.above.contains(&header.hash())
+        header.number() <= self.trunk || self.above.contains(&header.hash())
     }
 }
 
@@ -53,7 +55,11 @@ impl PinnedFork {
         local: u32,
         document: Option<Collection>,
     ) -> Result<Choice, B::Error> {
-        let chains = self.tips.iter().map(|tip| chain(rows, local, self.trunk, *tip));
+        let mut trunk = self.trunk;
+        for tip in &self.tips {
+            trunk = trunk.max(tip.number - chain(rows, local, trunk, *tip)?.len() as u64);
+        }
+        let chains = self.tips.iter().map(|tip| chain(rows, local, trunk, *tip));
         let sorted = chains.collect::<Result<BTreeSet<_>, _>>()?;
         let entries = match document {
             Some(document) => self.unrescued_entries(rows, local, &document)?,
@@ -64,7 +70,7 @@ impl PinnedFork {
             let after = &other & &entries;
             if after != before && after.is_superset(&before) { other } else { chosen }
         });
-        Ok(Choice { fork: self, above: chosen.unwrap_or_default() })
+        Ok(Choice { fork: self, trunk, above: chosen.unwrap_or_default() })
     }
 
     /// Returns the feed's entries that change a document, or none if a rescue feed changes it.

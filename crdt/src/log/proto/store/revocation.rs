@@ -74,6 +74,7 @@ impl<R: Rows> EntryStore<R> {
     /// `None` if the entry isn't retained. Walks its ancestors if the feed has any access
     /// operations.
     pub fn operations_to(&self, id: &EntryId) -> Result<Option<Vec<Tip>>, R::Error> {
+        let id = &self.resolve(id);
         let Some(local) = self.local(&id.feed) else { return Ok(None) };
         if self.rows.get(&layout::header(local, tip(id)))?.is_none() {
             return Ok(None);
@@ -88,7 +89,8 @@ impl<R: Rows> EntryStore<R> {
                 on.push(at);
             }
             let Some(value) = self.rows.get(&layout::header(local, at))? else { break };
-            let Some(parent) = restore(layout::read_header(&value).1).parent() else { break };
+            let header = restore(layout::read_header(&value).1);
+            let Some(parent) = self.parent_of(&header) else { break };
             at = tip(&parent);
         }
         on.reverse();
@@ -142,10 +144,13 @@ impl<R: Rows> EntryStore<R> {
         pinned: &Pinned,
     ) -> Result<(Vec<EntryId>, bool), R::Error> {
         let Some(local) = self.local(feed) else { return Ok((Vec::new(), false)) };
-        let mut kept = self.nodes(local, 0, u64::MAX)?;
+        let numbering = self.numbering(local);
+        let pinned = pinned.map(|tip| numbering.dense(tip));
+        let mut kept = self.dense_nodes(local, true)?;
         let known = self.catalog.at_mut(local);
         let before = known.feed.evidence();
-        let evicted = known.feed.pin(Tip::ROOT, &pinned.tips(), &kept);
+        let evicted =
+            numbering.apply(&mut known.feed, |feed| feed.pin(Tip::ROOT, &pinned.tips(), &kept));
         let evicted =
             evicted.expect("a removal takes effect only after its pinned entries are stored");
         let is_forked_anew = known.feed.evidence() != before;
@@ -158,9 +163,10 @@ impl<R: Rows> EntryStore<R> {
         for node in &evicted {
             kept.remove(node.tip());
         }
-        let gone = self.drop_all(local, evicted.iter().map(|node| node.tip()))?;
-        let uncounted = off_chain(&counted_tips(pinned, &kept), &kept);
-        self.set_uncounted(local, &uncounted)?;
+        let gone = self.drop_all(local, evicted.iter().map(|node| numbering.real(node.tip())))?;
+        let uncounted = off_chain(&counted_tips(&pinned, &kept), &kept);
+        let uncounted = uncounted.iter().map(|node| numbering.real(node.tip()));
+        self.set_uncounted(local, &uncounted.collect())?;
         self.recount(local)?;
         self.write_feed(local)?;
         Ok((gone, is_forked_anew))
@@ -175,16 +181,19 @@ impl<R: Rows> EntryStore<R> {
         last: Position,
     ) -> Result<Vec<EntryId>, R::Error> {
         let Some(local) = self.local(feed) else { return Ok(Vec::new()) };
-        let kept = self.nodes(local, 0, u64::MAX)?;
-        let staying = pinned.map(|pinned| counted_tips(pinned, &kept)).unwrap_or_default();
+        let numbering = self.numbering(local);
+        let kept = self.dense_nodes(local, true)?;
+        let pinned = pinned.map(|pinned| pinned.map(|tip| numbering.dense(tip)));
+        let staying = pinned.map(|pinned| counted_tips(&pinned, &kept)).unwrap_or_default();
         let leaving: Vec<Node> = off_chain(&staying, &kept).iter().collect();
         let mut covered = BTreeSet::new();
         let mut tips = Vec::new();
         for node in leaving.into_iter().rev() {
-            let id = EntryId { feed: *feed, number: node.number, hash: node.hash };
+            let tip = numbering.real(node.tip());
+            let id = EntryId { feed: *feed, number: tip.number, hash: tip.hash };
             if !covered.remove(&node.hash) {
                 let is_wanted = self.position(&id)?.is_some_and(|at| at <= last)
-                    && self.has_effect(local, node.tip())?
+                    && self.has_effect(local, tip)?
                     && self.header(&id)?.is_some_and(|header| !header.content().is_empty());
                 if !is_wanted {
                     continue;
@@ -208,19 +217,22 @@ impl<R: Rows> EntryStore<R> {
         let Some(local) = self.local(feed) else { return Ok((dormant, woken)) };
         let rows = scan_prefix(&self.rows, &layout::operations_of(local));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
+        let numbering = self.numbering(local);
         let only_kept = match pinned.filter(|pinned| pinned.kept().next().is_some()) {
             Some(pinned) if !rows.is_empty() => {
-                off_chain(&Vec::from_iter(pinned.pins()), &self.nodes(local, 0, u64::MAX)?)
+                let pins: Vec<_> = pinned.pins().map(|tip| numbering.dense(tip)).collect();
+                off_chain(&pins, &self.dense_nodes(local, true)?)
             }
             _ => Nodes::default(),
         };
         for (row, value) in rows {
             let (_, tip) = layout::read_entry(&row);
             let id = EntryId { feed: *feed, number: tip.number, hash: tip.hash };
-            if only_kept.get(tip).is_some() && value != DORMANT {
+            let is_only_kept = only_kept.get(numbering.dense(tip)).is_some();
+            if is_only_kept && value != DORMANT {
                 self.rows.put(row, DORMANT.to_vec())?;
                 dormant.push(id);
-            } else if only_kept.get(tip).is_none() && value == DORMANT {
+            } else if !is_only_kept && value == DORMANT {
                 self.rows.put(row, Vec::new())?;
                 woken.extend(self.header(&id)?);
             }
@@ -243,15 +255,16 @@ impl<R: Rows> EntryStore<R> {
     /// [`pin`](Self::pin).
     pub fn open_again(&mut self, feed: &FeedId) -> Result<Vec<EntryId>, R::Error> {
         let Some(local) = self.local(feed) else { return Ok(Vec::new()) };
-        let kept = self.nodes(local, 0, u64::MAX)?;
-        self.set_uncounted(local, &Nodes::default())?;
+        let numbering = self.numbering(local);
+        let kept = self.dense_nodes(local, false)?;
+        self.set_uncounted(local, &BTreeSet::new())?;
         let known = self.catalog.at_mut(local);
         let before = known.feed.evidence();
-        let evicted = known.feed.open(Tip::ROOT, &kept);
+        let evicted = numbering.apply(&mut known.feed, |feed| feed.open(Tip::ROOT, &kept));
         if known.feed.evidence() != before {
             self.store_witnesses(local, before, &[])?;
         }
-        let gone = self.drop_all(local, evicted.iter().map(|node| node.tip()))?;
+        let gone = self.drop_all(local, evicted.iter().map(|node| numbering.real(node.tip())))?;
         self.recount(local)?;
         self.write_feed(local)?;
         Ok(gone)
@@ -290,21 +303,20 @@ impl<R: Rows> EntryStore<R> {
     }
 
     /// Marks exactly these entries of a feed as having no effect.
-    fn set_uncounted(&mut self, local: u32, uncounted: &Nodes) -> Result<(), R::Error> {
-        let mut before = Nodes::default();
+    fn set_uncounted(&mut self, local: u32, uncounted: &BTreeSet<Tip>) -> Result<(), R::Error> {
+        let mut before = BTreeSet::new();
         for row in scan_prefix(&self.rows, &layout::uncounted_of(local)) {
-            let tip = layout::read_entry(&row?.0).1;
-            before.insert(Node { number: tip.number, hash: tip.hash, parent: tip.hash });
+            before.insert(layout::read_entry(&row?.0).1);
         }
         let mut searched = BTreeSet::new();
-        for node in uncounted.iter().filter(|node| before.get(node.tip()).is_none()) {
-            self.revoke(local, node.tip(), &mut searched)?;
-            self.rows.put(layout::uncounted(local, node.tip()), Vec::new())?;
-            self.set_counted(local, node.tip(), false)?;
+        for tip in uncounted.difference(&before).copied() {
+            self.revoke(local, tip, &mut searched)?;
+            self.rows.put(layout::uncounted(local, tip), Vec::new())?;
+            self.set_counted(local, tip, false)?;
         }
-        for node in before.iter().filter(|node| uncounted.get(node.tip()).is_none()) {
-            self.rows.delete(&layout::uncounted(local, node.tip()))?;
-            self.set_counted(local, node.tip(), true)?;
+        for tip in before.difference(uncounted).copied() {
+            self.rows.delete(&layout::uncounted(local, tip))?;
+            self.set_counted(local, tip, true)?;
         }
         Ok(())
     }
@@ -364,7 +376,7 @@ impl<R: Rows> EntryStore<R> {
     /// Returns how much of the chain that ends at a pinned entry is staged. Reads the staged
     /// entries.
     pub fn staged_to(&self, pin: EntryId) -> Result<Staged, R::Error> {
-        let (mut next, mut above) = (pin, None);
+        let (mut next, mut above) = (self.resolve(&pin), None);
         loop {
             if self.position(&next)?.is_some() {
                 return Ok(Staged::Whole);
@@ -372,7 +384,7 @@ impl<R: Rows> EntryStore<R> {
             let Some(entry) = self.staged(&next)? else {
                 return Ok(Staged::Awaits { next, above });
             };
-            let Some(parent) = entry.header().parent() else { return Ok(Staged::Whole) };
+            let Some(parent) = self.parent_of(entry.header()) else { return Ok(Staged::Whole) };
             (next, above) = (parent, Some(next));
         }
     }
@@ -386,13 +398,13 @@ impl<R: Rows> EntryStore<R> {
         pin: &EntryId,
         authority: Authority,
     ) -> Result<Vec<Checked<Header>>, R::Error> {
-        let (mut chain, mut at) = (Vec::new(), Some(*pin));
+        let (mut chain, mut at) = (Vec::new(), Some(self.resolve(pin)));
         while let Some(id) = at {
             if self.position(&id)?.is_some() {
                 break;
             }
             let Some(entry) = self.staged(&id)? else { break };
-            at = entry.header().parent();
+            at = self.parent_of(entry.header());
             chain.push(id);
         }
         let local = self.register_feed(pin.feed, authority);

@@ -1,8 +1,8 @@
 //! Salvage: reading the rows from which a damaged entry store can be rebuilt.
 //!
-//! These are the entries, fork evidence and feed credentials; all other rows are derived from them.
-//! The caller offers them to an empty store in ingestion order, where they are verified as if a
-//! peer had sent them.
+//! These are the checkpoints, entries, fork evidence and feed credentials; all other rows are
+//! derived from them. The caller offers them to an empty store in ingestion order, where they are
+//! verified as if a peer had sent them.
 
 use aether_core::wire::{Reader, WireError};
 
@@ -21,6 +21,10 @@ const STAGED: u8 = Table::Staged.byte();
 
 /// The key prefixes of the rows to salvage.
 pub const KEPT: [u8; 4] = [CREDENTIALS, HEADERS, WITNESSES, STAGED];
+
+/// The key prefix of the rows whose values are the pages of checkpoints. They are offered first.
+#[cfg(feature = "net")]
+pub(crate) const PAGES: [u8; 2] = super::checkpoints::PAGES;
 
 /// A salvaged row.
 #[derive(Clone, Debug, PartialEq, Eq)]

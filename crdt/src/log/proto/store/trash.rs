@@ -242,7 +242,8 @@ impl<R: Rows> EntryStore<R> {
             bytes += value.len() as u64;
             let entry = unpack(&value);
             let header = entry.header();
-            let start = match header.parent() {
+            let start = match self.parent_of(header) {
+                _ if self.is_below(&header.id()) => None,
                 None => header.authority().map(|authority| (authority, None)),
                 Some(parent) if self.position(&parent)?.is_some() => {
                     self.known(feed).map(|known| (known.authority, None))
@@ -281,7 +282,7 @@ impl<R: Rows> EntryStore<R> {
                         let time = header.time().wall();
                         chain.get_or_insert(TrashedChain { tip, entries: 0, time }).entries += 1;
                     }
-                    next = header.parent();
+                    next = self.parent_of(&header);
                 }
                 chains.extend(chain);
             }

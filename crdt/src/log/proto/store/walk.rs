@@ -54,7 +54,15 @@ impl<R: Rows> EntryStore<R> {
     /// the walker's entry is no longer retained.
     pub fn step(&self, walker: &Walker) -> Result<Option<(Position, Walker)>, R::Error> {
         let Walker { local, behind, branch } = *walker;
+        let known = self.at(local);
+        let cut = self.catalog.cut(&known.id);
+        if let Some(next) = cut.and_then(|cut| cut.next_after(behind.number)) {
+            return self.walker_at(Walker { local, behind: next, branch });
+        }
         let Some(number) = behind.number.checked_add(1) else { return Ok(None) };
+        if known.feed.tips().contains(&behind) {
+            return Ok(None);
+        }
         let level = self.nodes(local, number, number)?;
         let head = match self.at(local).feed().shape() {
             Shape::Open(branches) if behind == branches.trunk() => {
@@ -66,19 +74,42 @@ impl<R: Rows> EntryStore<R> {
             }
             _ => None,
         };
-        let child = level
-            .iter()
-            .find(|node| node.parent == behind.hash && head.is_none_or(|head| node.hash == head));
-        let Some(child) = child else { return Ok(None) };
-        let value = self.rows.get(&layout::header(local, child.tip()))?;
-        let position = value.map(|value| layout::read_header(&value).0);
-        Ok(position.map(|position| (position, Walker { local, behind: child.tip(), branch })))
+        // A pinned chain may continue a base without linking to it.
+        let is_base = cut.is_some_and(|cut| cut.base() == behind);
+        let mut children = level.iter().filter(|node| is_base || node.parent == behind.hash);
+        match children.find(|node| head.is_none_or(|head| node.hash == head)) {
+            Some(child) => self.walker_at(Walker { local, behind: child.tip(), branch }),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns a walker with the position of its entry, if that is retained.
+    fn walker_at(&self, walker: Walker) -> Result<Option<(Position, Walker)>, R::Error> {
+        let value = self.rows.get(&layout::header(walker.local, walker.behind))?;
+        Ok(value.map(|value| (layout::read_header(&value).0, walker)))
+    }
+
+    /// Returns the entry before a retained one, without those that a checkpoint has dropped.
+    fn tip_before(&self, local: u32, tip: Tip) -> Result<Option<Tip>, R::Error> {
+        let parent = parent(&self.rows, local, tip)?;
+        let cut = self.catalog.cut(&self.at(local).id);
+        Ok(parent.map(|parent| cut.map_or(parent, |cut| cut.resolve(parent))))
+    }
+
+    /// Returns those of a peer's tips that are retained here, or what a checkpoint left of them.
+    fn shared(&self, local: u32, theirs: &[Tip]) -> Result<Vec<Tip>, R::Error> {
+        let cut = self.catalog.cut(&self.at(local).id);
+        let mut shared = Vec::new();
+        for tip in theirs.iter().map(|tip| cut.map_or(*tip, |cut| cut.resolve(*tip))) {
+            shared.extend(super::is_kept(&self.rows, local, tip)?.then_some(tip));
+        }
+        Ok(shared)
     }
 
     /// Returns a walker at the parent of this walker's entry, or `None` at the first entry.
     pub fn below(&self, walker: &Walker) -> Result<Option<Walker>, R::Error> {
         let Walker { local, behind, branch } = *walker;
-        let parent = parent(&self.rows, local, behind)?;
+        let parent = self.tip_before(local, behind)?;
         Ok(parent.map(|behind| Walker { local, behind, branch }))
     }
 
@@ -108,7 +139,7 @@ impl<R: Rows> EntryStore<R> {
             Shape::Open(branches) => branches,
             Shape::Pinned(chains) => return self.pinned_walkers(local, chains, theirs, is_forked),
         };
-        let shared = shared(&self.rows, local, theirs)?;
+        let shared = self.shared(local, theirs)?;
         let top = branches.tips().map(|tip| tip.number).max().unwrap_or(0);
         if shared.is_empty() && !is_forked && theirs.iter().any(|tip| tip.number > top) {
             return Ok(Vec::new());
@@ -147,7 +178,7 @@ impl<R: Rows> EntryStore<R> {
         theirs: &[Tip],
         is_forked: bool,
     ) -> Result<Vec<Walker>, R::Error> {
-        let shared = shared(&self.rows, local, theirs)?;
+        let shared = self.shared(local, theirs)?;
         let tips: Vec<Tip> = chains.pinned().collect();
         if let [tip] = tips[..] {
             // A peer that is ahead already has the pinned chain, but hasn't received the removal
@@ -164,23 +195,12 @@ impl<R: Rows> EntryStore<R> {
             // Start each chain where it diverges from earlier chains or from the peer's entries.
             let mut at = Some(tip);
             while let Some(tip) = at.filter(|tip| !shared.contains(tip) && on.insert(*tip)) {
-                at = parent(&self.rows, local, tip)?;
+                at = self.tip_before(local, tip)?;
             }
             walkers.push(Walker::new(local, at.unwrap_or(Tip::ROOT), place));
         }
         Ok(walkers)
     }
-}
-
-/// Returns those of the tips that are retained here.
-fn shared<B: Base>(rows: &B, local: u32, theirs: &[Tip]) -> Result<Vec<Tip>, B::Error> {
-    let mut shared = Vec::new();
-    for tip in theirs {
-        if rows.get(&layout::header(local, *tip))?.is_some() {
-            shared.push(*tip);
-        }
-    }
-    Ok(shared)
 }
 
 /// Returns the parent of a retained entry, or `None` for the first entry.

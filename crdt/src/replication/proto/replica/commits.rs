@@ -69,7 +69,7 @@ impl Synced {
             }
             for tip in row.tips() {
                 let id = EntryId { feed: row.feed(), number: tip.number, hash: tip.hash };
-                let position = store.position(&id)?;
+                let position = store.position(&store.resolve(&id))?;
                 if position.is_none_or(|position| position > self.position) {
                     return Ok(false);
                 }

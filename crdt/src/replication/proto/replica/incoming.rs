@@ -4,7 +4,7 @@ use aether_core::{Hash, PublicKey, Time};
 
 use super::{
     Replica,
-    session::PeerRows,
+    session::{Passed, PeerRows},
     types::{Fault, IngestError, Intake, Offered, Warning},
     warnings::SHORT,
 };
@@ -29,7 +29,16 @@ impl<B: Base> Replica<B> {
         from: PublicKey,
         bytes: &[u8],
     ) -> Result<(), B::Error> {
-        match self.dispatch(now, from, bytes) {
+        let handled = self.dispatch(now, from, bytes);
+        self.close_at_fault(from, handled)
+    }
+
+    pub(super) fn close_at_fault(
+        &mut self,
+        from: PublicKey,
+        handled: Handled<B>,
+    ) -> Result<(), B::Error> {
+        match handled {
             Ok(()) => {}
             Err(IngestError::Rows(error)) => return Err(error),
             Err(IngestError::Fault(fault)) => {
@@ -62,7 +71,6 @@ impl<B: Base> Replica<B> {
                 }
             }
             Some(Message::Entry { n, header, payload }) => {
-                session.on_entry(now, n, header.len().saturating_add(payload.len()))?;
                 self.on_entry(now, from, n, &header, payload.into())?;
             }
             Some(Message::Ack { upto, not }) => session.on_ack(&mut cx, upto, &not)?,
@@ -80,12 +88,17 @@ impl<B: Base> Replica<B> {
                     self.warn(now, Warning::Ahead { peer: from, by }, SHORT);
                 }
             }
-            None => {
-                if let Some(proof) = session.on_notice(&mut cx, bytes)? {
+            None => match session.on_notice(&mut cx, bytes)? {
+                Some(Passed::Proof(proof)) => {
                     self.sessions.review_sources();
                     self.role.on_proof(&mut self.log, &self.signers, proof)?;
                 }
-            }
+                Some(Passed::Page(page)) => {
+                    let has_helped = !page.is_empty() && self.on_page(now, page)? != Some(false);
+                    self.sessions.get_mut(&from).map_or(Ok(()), |of| of.on_page(has_helped))?;
+                }
+                None => {}
+            },
         }
         Ok(())
     }
@@ -119,7 +132,7 @@ impl<B: Base> Replica<B> {
         session.compare(&mut cx, theirs, spares)
     }
 
-    fn on_entry(
+    pub(super) fn on_entry(
         &mut self,
         now: Time,
         from: PublicKey,
@@ -127,6 +140,8 @@ impl<B: Base> Replica<B> {
         header: &[u8],
         payload: Vec<u8>,
     ) -> Handled<B> {
+        let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
+        session.on_entry(now, n, header.len().saturating_add(payload.len()))?;
         if self.log.may_read(&from) {
             self.repairs.carrying.hold_if_revoked(now, &mut self.log, header, &payload);
         }
@@ -209,9 +224,14 @@ impl<B: Base> Replica<B> {
         Ok(offered)
     }
 
+    fn was_dropped(&self, header: &[u8]) -> bool {
+        Header::decode(header).is_ok_and(|of| self.log.store().is_cut(&of.feed(), of.number()))
+    }
+
     /// Imports a record. Returns whether it is new, or `None` if it was rejected.
     fn import_one(&mut self, now: Time, record: Record) -> Handled<B, Option<bool>> {
         match record {
+            Record::Entry { header, payload } if header.is_empty() => self.on_page(now, payload),
             Record::Entry { header, payload } => {
                 self.repairs.carrying.hold_if_revoked(now, &mut self.log, &header, &payload);
                 let may_be_revoked = self.keeping.is_enabled() && !self.log.access().is_empty();
@@ -221,6 +241,7 @@ impl<B: Base> Replica<B> {
                     // The entry is retained once its chain is complete.
                     Intake::Staged => Some(true),
                     Intake::Known(_) => Some(false),
+                    Intake::Rejected if self.was_dropped(&header) => Some(false),
                     Intake::Rejected if may_be_revoked => {
                         let is_new = self.log.trash_revoked(&header, spare);
                         self.keep_accepted(now).and(is_new).map_err(IngestError::Rows)?

@@ -94,16 +94,19 @@ impl Keeping {
 
     /// Whether this node signs keeps by itself now.
     pub(super) fn signs<B: Base>(&self, writer: &Writer<'_, B>) -> bool {
-        let access = writer.access();
-        let remains =
-            |peer: &PublicKey| access.has_grant(peer) || access.removals_of(*peer).next().is_none();
-        let holds_back = |(peer, at): (&PublicKey, &Wall)| {
-            writer.wall.since(*at) < RETENTION && writer.log.may_read(peer) && remains(peer)
-        };
         self.is_enabled
             && !self.awaits_first_sync
             && writer.may_write()
-            && !self.older.iter().any(holds_back)
+            && self.older_member(writer.log, writer.wall).is_none()
+    }
+
+    /// Returns a remaining member that has lately run an earlier release.
+    pub(super) fn older_member<B: Base>(&self, log: &SpaceLog<B>, wall: Wall) -> Option<PublicKey> {
+        let access = log.access();
+        let remains =
+            |peer: &PublicKey| access.has_grant(peer) || access.removals_of(*peer).next().is_none();
+        let recent = self.older.iter().filter(|(_, at)| wall.since(**at) < RETENTION);
+        recent.map(|(peer, _)| *peer).find(|peer| log.may_read(peer) && remains(peer))
     }
 
     /// Keeps what access control is about to revoke, if this node may, and then lets it go ahead.
@@ -150,7 +153,7 @@ impl<B: Base> Replica<B> {
         let reported = self.sessions.trashed().map(|(peer, chain)| (Some(peer), chain));
         let mut found = BTreeMap::new();
         for (holder, &TrashedChain { tip, entries, time }) in own.chain(reported) {
-            let is_retained = holder.is_some() && store.position(&tip.entry)?.is_some();
+            let is_retained = holder.is_some() && store.holds(&tip.entry)?;
             if !is_retained && self.log.is_restorable(&tip) {
                 found.entry(tip).or_insert(RevokedChain { tip, entries, time, holder });
             }

@@ -64,7 +64,7 @@ impl fmt::Display for Usage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const MOVE: &str = "copy the data into a new space";
         const ACCESS: &str = "compaction is refused, and near twice as many, changes of members";
-        const COPY: &str = "edits are refused: continue with a copy of the document";
+        const RENEW: &str = "edits are refused: drop its history with `aether doc renew`";
         let Self { limit, used, max } = self;
         if let Limit::Weight(document) | Limit::Actors(document) | Limit::Slots(document) = limit {
             f.write_str("document ")?;
@@ -96,8 +96,8 @@ impl fmt::Display for Usage {
                 "this keeper holds {used} bytes of entries; at {max}, it refuses more: raise \
                  keeper.space_quota, or have the owner compact the space"
             ),
-            Limit::Weight(_) => write!(f, " has a weight of {used}; at {max}, {COPY}"),
-            Limit::Actors(_) => write!(f, " has {used} actors; above {max}, {COPY}"),
+            Limit::Weight(_) => write!(f, " has a weight of {used}; at {max}, {RENEW}"),
+            Limit::Actors(_) => write!(f, " has {used} actors; above {max}, {RENEW}"),
             Limit::Slots(_) => write!(
                 f,
                 " has used {used} of this node's actor slots; above {max}, drafts and lanes may be \

@@ -50,6 +50,25 @@ impl Outbox {
         self.outputs.pop_front()
     }
 
+    /// Takes the next output if it sends such an entry to this peer: its header and payload.
+    #[cfg(feature = "net")]
+    pub(super) fn pop_entry_to(
+        &mut self,
+        peer: &PublicKey,
+        is_wanted: fn(&[u8], &[u8]) -> bool,
+    ) -> Option<(Vec<u8>, Vec<u8>)> {
+        let Output::Send { to, message: Message::Entry { header, payload, .. } } =
+            self.outputs.front_mut()?
+        else {
+            return None;
+        };
+        let is_taken = to == peer && is_wanted(header, payload);
+        let entry =
+            is_taken.then(|| (std::mem::take(&mut **header), std::mem::take(&mut **payload)))?;
+        self.outputs.pop_front();
+        Some(entry)
+    }
+
     pub(super) fn pop_notice(&mut self) -> Option<(PublicKey, Vec<u8>)> {
         self.notices.pop_front().map(|(peer, notice)| (peer, notice.encode()))
     }

@@ -66,7 +66,7 @@ impl Rescues {
                     let documents =
                         branch.documents(writer.store().rows(), writer.store().catalog())?;
                     let lost = documents.into_iter().map(|document| (document, None)).collect();
-                    Rescue { branch, lost, at: Position::ZERO }
+                    Rescue { branch: branch.clone(), lost, at: Position::ZERO }
                 }
             };
             for (document, lost) in &mut rescue.lost {

@@ -27,6 +27,10 @@ impl Doubt {
         Ok(Self { lasts: is_stored, is_stored, has_refused: false })
     }
 
+    pub(super) const fn lasts(&self) -> bool {
+        self.lasts
+    }
+
     pub(super) const fn set(&mut self, lasts: bool) {
         self.lasts = lasts;
     }

@@ -1,6 +1,7 @@
 //! A sync session with one peer. See rules 3 to 6 of the [module](super).
 
 mod announcing;
+mod checkpoints;
 mod claims;
 mod gaps;
 mod progress;
@@ -17,6 +18,7 @@ use std::{
 use aether_core::{Hash, PublicKey, Time};
 use minicbor::bytes::{ByteArray, ByteVec};
 
+pub(super) use self::progress::Passed;
 use self::{
     announcing::Announcing,
     claims::Claims,
@@ -43,7 +45,7 @@ use crate::{
 const VERSION: u8 = 2;
 /// The one in which a replica asks for the entries that it lacks.
 const ASKING_VERSION: u8 = 3;
-/// The one that has keeps, and reports of the trash.
+/// The one that has keeps, checkpoints, and reports of the trash.
 const KEEPING_VERSION: u8 = 4;
 
 /// Delay before a hello that announces changes. A random jitter of up to the same length is
@@ -163,6 +165,7 @@ pub(super) struct Session {
     sending: SendState,
     spares: spares::SpareQueue,
     trash: trash::TrashReports,
+    checkpoints: checkpoints::CheckpointReports,
     progress: Progress,
     /// Whether the peer may read the space.
     may_read: bool,
@@ -218,6 +221,7 @@ impl Session {
             sending: SendState::default(),
             spares: spares::SpareQueue::default(),
             trash: trash::TrashReports::default(),
+            checkpoints: checkpoints::CheckpointReports::default(),
             progress: Progress::default(),
             clock: None,
             next_clock_report: now,
@@ -246,8 +250,14 @@ impl Session {
             unacknowledged: self.sending.unacked.len(),
             awaits_reply: self.awaits_reply(),
             has_rejected_early: self.clock.is_some(),
-            is_ahead: self.progress.gaps.is_peer_ahead(|feed| synced.top(feed)),
+            is_ahead: self.is_ahead_in(synced, &|_| true),
         }
+    }
+
+    /// Whether a checkpoint, or entries of these feeds that the peer has shown, have yet to arrive.
+    pub(super) fn is_ahead_in(&self, synced: &Synced, feeds: &dyn Fn(&FeedId) -> bool) -> bool {
+        let top = |feed: &FeedId| if feeds(feed) { synced.top(feed) } else { u64::MAX };
+        self.has_wanted_checkpoint() || self.progress.gaps.is_peer_ahead(top)
     }
 
     /// Sets whether the peer may read the space. A lost device is denied before it is expelled, and
@@ -506,6 +516,9 @@ impl Session {
         }
         if cx.signers.feed() == Some(ours.feed()) {
             self.sending.own = None;
+        }
+        if !self.can_follow(cx, &ours.feed(), theirs.map_or(0, Row::top)) {
+            return Ok(());
         }
         let is_forked = ours.evidence().or(theirs.and_then(Row::evidence)).is_some();
         let own = PushCursor::synced(cx).local;

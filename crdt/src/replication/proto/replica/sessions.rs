@@ -66,8 +66,15 @@ impl Sessions {
 
     /// Whether this replica has compared itself with a member, and has all that any has shown.
     pub(super) fn is_caught_up(&self, synced: &Synced) -> bool {
-        let members = || self.iter().map(|session| session.status(synced)).filter(|of| of.may_read);
-        members().any(|of| of.comparisons > 0 && !of.is_denied) && members().all(|of| !of.is_ahead)
+        self.is_caught_up_in(synced, &|_| true)
+    }
+
+    /// Like [`is_caught_up`](Self::is_caught_up), for some feeds.
+    pub(super) fn is_caught_up_in(&self, synced: &Synced, feeds: &dyn Fn(&FeedId) -> bool) -> bool {
+        let members = || self.iter().filter(|session| session.may_read());
+        let mut compared = members().map(|session| session.status(synced));
+        compared.any(|of| of.comparisons > 0 && !of.is_denied)
+            && members().all(|session| !session.is_ahead_in(synced, feeds))
     }
 
     /// Has the peers whose announcements are wanted chosen anew.
@@ -79,6 +86,10 @@ impl Sessions {
 
     /// Sends the requests and announcements that an input has made due.
     pub(super) fn after_input<B: Base>(&mut self, cx: &mut Context<'_, B>) {
+        if self.exchanges_keeps {
+            let labels = cx.log.store().checkpoints().labels();
+            self.iter_mut().for_each(|session| session.review_checkpoints(cx, &labels));
+        }
         if let Some(sources) = &mut self.sources {
             sources.tend(&mut self.by_peer, cx);
             self.by_peer.values_mut().for_each(|session| session.announce(cx));
@@ -125,7 +136,9 @@ impl Sessions {
         let mut problems = Vec::new();
         for (peer, session) in self.by_peer.iter().filter(|(_, session)| session.may_read()) {
             // Without a role, differences need no other explanation.
-            if self.exchanges_keeps && session.lacks_keeps() && log.access().has_keeps() {
+            if session.is_stranded() {
+                problems.push(Warning::LacksCheckpoints { peer: *peer });
+            } else if self.exchanges_keeps && session.lacks_keeps() && log.access().has_keeps() {
                 problems.push(Warning::LacksKeeps { peer: *peer });
             } else if has_role {
                 problems.extend(session.problem(signers, log.incarnations().has_late()));

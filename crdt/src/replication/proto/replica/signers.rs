@@ -128,6 +128,10 @@ impl Signers {
         self.owner.is_some()
     }
 
+    pub(super) fn owner(&self) -> Option<&SecretKey> {
+        self.owner.as_ref().map(|owner| &owner.key)
+    }
+
     /// Returns the keys that this node can sign with now.
     pub(super) fn keys(&self) -> impl Iterator<Item = PublicKey> {
         self.all().map(|signer| signer.key.public())

@@ -5,6 +5,7 @@
 //! as [`Event`]s and [`News`].
 
 mod cards;
+mod checkpoints;
 mod ingest;
 mod keeps;
 mod members;
@@ -18,12 +19,12 @@ use std::{
 
 use aether_core::{PublicKey, Time};
 
-pub(super) use self::{members::Rights, upkeep::BUDGET};
+pub(super) use self::{checkpoints::PageIntake, members::Rights, upkeep::BUDGET};
 use self::{staging::ChainFetch, upkeep::Upkeep};
 use super::{Config, OpenError, late_feeds};
 use crate::log::proto::{
     access::{Access, FeedAdmission, FeedStatus, Incarnations, Pinned, Refusal},
-    entry::{Authority, ContentKey, Entry, FeedPin, Header},
+    entry::{Authority, Checked, ContentKey, Entry, FeedPin, Header},
     feed::Shape,
     id::{EntryId, FeedId, Position, SpaceId},
     rows::{Base, Overlay},
@@ -84,6 +85,9 @@ pub(super) struct SpaceLog<B: Base> {
     cited_revoked: BTreeMap<FeedId, (EntryId, FeedId)>,
     /// The devices that members have lost, each with its person.
     lost: BTreeMap<PublicKey, PublicKey>,
+    /// The next entry's header, if the driver has verified it.
+    expected: Option<Checked<Header>>,
+    checkpoints: checkpoints::Awaited,
     upkeep: Upkeep,
     events: Vec<Event>,
     has_new_readers: bool,
@@ -111,6 +115,8 @@ impl<B: Base> SpaceLog<B> {
             deferred: None,
             cited_revoked: BTreeMap::new(),
             lost: cards::read_lost(store.rows()).map_err(OpenError::Rows)?,
+            expected: None,
+            checkpoints: checkpoints::Awaited::default(),
             upkeep: Upkeep::new(store.is_dropping()),
             events: Vec::new(),
             has_new_readers: false,
@@ -183,7 +189,7 @@ impl<B: Base> SpaceLog<B> {
 
     /// Returns when [`tend`](Self::tend) has work.
     pub(super) fn due(&self) -> Option<Time> {
-        self.upkeep.due(&self.store)
+        self.upkeep.due(&self.store).into_iter().chain(self.patience_ends()).min()
     }
 
     /// Opens locked entries, drops discarded payloads and rebuilds collections, a step at a time.
@@ -203,7 +209,7 @@ impl<B: Base> SpaceLog<B> {
         };
         let is_open = matches!(feed.shape(), Shape::Open(_));
         let is_last = matches!(feed.tips()[..], [tip] if tip.hash == last.hash);
-        is_open && is_last && feed.evidence().is_none()
+        is_open && is_last && feed.evidence().is_none() && !self.store.lacks_survivors(&last.feed)
     }
 
     /// A private space neither takes nor sends a plaintext.

@@ -286,6 +286,11 @@ pub enum Warning {
         /// The peer.
         peer: PublicKey,
     },
+    /// A peer runs an earlier release, so it can't skip the entries that a checkpoint has dropped.
+    LacksCheckpoints {
+        /// The peer.
+        peer: PublicKey,
+    },
     /// A removal revoked more entries than this node keeps. The trash takes all, so no replica
     /// issues this.
     RevokedTooMuch {
@@ -376,6 +381,11 @@ pub enum WriteError {
          write; repeat `aether person remove` for it on this device"
     )]
     LostAdmin,
+    /// The space has changed since a checkpoint's entries were selected, or has too many.
+    #[error(
+        "the space changed while a checkpoint was being made, or is too large for one; try again"
+    )]
+    Checkpoint,
 }
 
 /// The outcome of offering an entry.

@@ -1,8 +1,12 @@
 //! Notices: the messages of version 2, in which a replica explains why it says no, those of
-//! version 3, by which it announces entries and asks for them, and version 4's report of the trash.
+//! version 3, by which it announces entries and asks for them, and those of version 4, about the
+//! trash and checkpoints.
 
 use aether_core::wire::{WireError, from_cbor, to_cbor};
-use minicbor::{Decode, Encode, bytes::ByteVec};
+use minicbor::{
+    Decode, Encode,
+    bytes::{ByteArray, ByteVec},
+};
 
 use super::{MAX_MESSAGE, WireEntryId, message::within};
 
@@ -78,6 +82,30 @@ pub enum Notice {
         #[n(0)]
         chains: ByteVec,
     },
+    /// The checkpoints that the sender holds, in place of its last such notice.
+    #[n(20)]
+    Checkpoints {
+        /// At most 64, each with its generation (8) and id (32).
+        #[n(0)]
+        labels: ByteVec,
+    },
+    /// A request for a page of a checkpoint. `Page` answers it.
+    #[n(21)]
+    WantPage {
+        /// The checkpoint.
+        #[n(0)]
+        id: ByteArray<32>,
+        /// The page's index.
+        #[n(1)]
+        index: u32,
+    },
+    /// The page that was asked for.
+    #[n(22)]
+    Page {
+        /// The page, or nothing if the sender doesn't have it.
+        #[n(0)]
+        page: ByteVec,
+    },
 }
 
 impl Notice {
@@ -91,7 +119,7 @@ impl Notice {
         within(bytes.len(), MAX_MESSAGE)?;
         let mut ahead = minicbor::Decoder::new(bytes);
         ahead.array().map_err(|_| WireError::Cbor)?;
-        if !matches!(ahead.u32(), Ok(11..=19)) {
+        if !matches!(ahead.u32(), Ok(11..=22)) {
             return Ok(None);
         }
         let notice = from_cbor(bytes)?;

@@ -11,7 +11,7 @@ use crate::{documents::Api, spaces::routes::open};
 
 /// Deletes a document with its history on all nodes, whatever its template. The deletion wins over
 /// concurrent edits, and a later write begins a new document. Responds once it is durable on this
-/// node. The bytes stay on the disks until the space is compacted.
+/// node. The bytes stay on the disks until a checkpoint or compaction.
 #[utoipa::path(delete, path = "/v1/spaces/{space}/documents/{document}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),

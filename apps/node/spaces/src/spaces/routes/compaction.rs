@@ -1,4 +1,4 @@
-//! Space compaction.
+//! Checkpoints and compaction.
 
 use aether_crdt::{CompactError, Compacted, WriteFailed};
 use aether_node_api::{errors::error_chain, problem::Problem, spaces::SpaceCompacted};
@@ -53,11 +53,41 @@ pub(super) async fn compact(
     Ok(Json(SpaceCompacted { entries, bytes }))
 }
 
+/// Drops overwritten and removed values on all nodes, with the entries that held them, and lets the
+/// owners do so unasked from now on. Values and their authors stay as they are. Nodes of earlier
+/// releases can't join the space afterwards. Responds once the checkpoint is durable on this node.
+#[utoipa::path(post, path = "/v1/spaces/{space}/checkpoint",
+    params(
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
+        ("Aether-Words" = Option<String>, Header, description = "The owner's recovery words."),
+    ),
+    responses(
+        (status = 204),
+        (status = 403, description = "This node isn't an owner.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "A node runs an earlier release.", body = Problem),
+        (status = 422, description = "The recovery words are invalid.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
+    ))]
+pub(super) async fn checkpoint(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+    headers: HeaderMap,
+) -> Result<StatusCode, Problem> {
+    let space = open_as(&api, &space, &headers).await?;
+    let _permit = api.work_permit().await?;
+    space.checkpoint().await.map_err(compact_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 fn compact_problem(error: CompactError) -> Problem {
     let status = match error {
         CompactError::Owner => StatusCode::FORBIDDEN,
         CompactError::Closed => StatusCode::SERVICE_UNAVAILABLE,
-        CompactError::Restored | CompactError::Write(WriteFailed::Left) => StatusCode::CONFLICT,
+        CompactError::Restored
+        | CompactError::EarlierRelease(_)
+        | CompactError::Write(WriteFailed::Left) => StatusCode::CONFLICT,
         CompactError::Write(failed) => return write_problem(failed.into()),
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };

@@ -1,10 +1,10 @@
 //! The routes that show how far this replica of a space has come, and what holds it back.
 
-use aether_crdt::{FeedTip, SyncPeer, SyncState};
+use aether_crdt::{FeedTip, Footprint, SyncPeer, SyncState};
 use aether_mesh::identity::peer_id;
 use aether_node_api::{
     problem::Problem,
-    spaces::{SpacePeer, SpaceStanding, SpaceSync, SpaceTip},
+    spaces::{SpaceBytes, SpacePeer, SpaceStanding, SpaceSync, SpaceTip},
 };
 use axum::{
     Json,
@@ -14,8 +14,8 @@ use axum::{
 use super::{open, open_problem};
 use crate::spaces::{Api, standing};
 
-/// Returns how far this node has each author's entries, and its sessions with peers. Contacts no
-/// peer: compare the answers of several nodes to see whose entries are missing where.
+/// Returns how far this node has each author's entries, their size, and its sessions with peers.
+/// Contacts no peer: compare the answers of several nodes to see whose entries are missing where.
 #[utoipa::path(get, path = "/v1/spaces/{space}/sync", operation_id = "getSpaceSync",
     params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
@@ -37,6 +37,7 @@ pub(super) async fn sync(
         tips: tips.into_iter().map(api_tip).collect(),
         peers: peers.into_iter().map(api_peer).collect(),
         warnings: standing::warnings(&space).await.map_err(open_problem)?,
+        bytes: space.footprint().await.ok().map(api_bytes),
         _non_exhaustive: (),
     }))
 }
@@ -52,6 +53,11 @@ pub(super) async fn show_standing(
 ) -> Result<Json<SpaceStanding>, Problem> {
     let space = open(&api.spaces, &space).await?;
     standing::read(&space).await.map(Json).map_err(open_problem)
+}
+
+const fn api_bytes(footprint: Footprint) -> SpaceBytes {
+    let Footprint { live, dead, trashed, has_checkpoints, .. } = footprint;
+    SpaceBytes { live, dead, trashed, has_checkpoints, _non_exhaustive: () }
 }
 
 fn api_tip(FeedTip { author, incarnation, number, is_forked, .. }: FeedTip) -> SpaceTip {

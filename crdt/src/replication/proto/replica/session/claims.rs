@@ -73,7 +73,7 @@ impl Session {
             let mut is_lacking = row.tips().is_empty() && ours != *row;
             for tip in row.tips().iter().filter(|tip| !ours.tips().contains(tip)) {
                 let id = EntryId { feed: *feed, number: tip.number, hash: tip.hash };
-                is_lacking |= store.position(&id)?.is_none();
+                is_lacking |= !store.holds(&id)?;
             }
             if is_lacking {
                 let is_linear = row.top() > ours.top() && row.evidence().is_none();
@@ -114,7 +114,7 @@ impl Session {
 
     /// Whether the peer could be asked for something, as far as was last checked.
     pub(crate) fn has_claims(&self) -> bool {
-        !self.claims.tops.is_empty() && !self.claims.is_asked
+        (!self.claims.tops.is_empty() || self.has_wanted_checkpoint()) && !self.claims.is_asked
     }
 
     pub(crate) const fn entry_at(&self) -> Time {
@@ -147,8 +147,14 @@ impl Session {
         (self.claims.tops.keys(), self.claims.since)
     }
 
-    /// Asks for all that the peer has claimed. Returns whether only a comparison had shown that.
+    /// Asks for a page of a checkpoint, or else for all that the peer has claimed. Returns whether
+    /// only a comparison had shown that.
     pub(crate) fn ask<B: Base>(&mut self, cx: &mut Context<'_, B>) -> bool {
+        self.claims.is_asked = true;
+        self.claims.asked_at = cx.now;
+        if self.ask_for_page(cx) {
+            return false;
+        }
         let feeds = mem::take(&mut self.claims.tops).into_keys();
         let rows: Vec<Row> = feeds.map(|feed| row_of(cx.log.store(), feed)).collect();
         let parts = rows.chunks(MAX_ROWS);
@@ -157,8 +163,6 @@ impl Session {
             cx.outbox
                 .tell(self.peer, Notice::Want { rows, last: left == 0, mark: self.claims.mark });
         }
-        self.claims.is_asked = true;
-        self.claims.asked_at = cx.now;
         mem::take(&mut self.claims.is_unannounced)
     }
 

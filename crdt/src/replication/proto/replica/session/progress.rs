@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
-use aether_core::Time;
+use aether_core::{Hash, Time};
 use minicbor::bytes::ByteVec;
 
 use super::{
@@ -29,6 +29,13 @@ use crate::{
 /// Interval between comparisons with a peer that may not read, while nothing changes. The peer
 /// waits twice as long, so that it doesn't ask: it would get no rows, and send all that it has.
 const DENIED_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The content of a notice that other parts of the replica handle.
+pub(crate) enum Passed {
+    /// The proof that a denial has.
+    Proof(Vec<ByteVec>),
+    Page(Vec<u8>),
+}
 
 /// What a session has shown about a peer.
 #[derive(Clone, Debug, Default)]
@@ -93,13 +100,12 @@ impl Session {
         }
     }
 
-    /// Handles a notice, and ignores the messages of later releases. Returns the proof that a
-    /// denial has.
+    /// Handles a notice, and ignores the messages of later releases.
     pub(crate) fn on_notice<B: Base>(
         &mut self,
         cx: &mut Context<'_, B>,
         bytes: &[u8],
-    ) -> Result<Option<Vec<ByteVec>>, IngestError<B::Error>> {
+    ) -> Result<Option<Passed>, IngestError<B::Error>> {
         let is_asking = self.is_asking();
         let progress = &mut self.progress;
         let Some(notice) = Notice::decode(bytes).map_err(|_| Fault::Malformed)? else {
@@ -108,7 +114,7 @@ impl Session {
         match notice {
             Notice::Denied { proof } => {
                 progress.denials_received = progress.denials_received.saturating_add(1);
-                return Ok(Some(proof));
+                return Ok(Some(Passed::Proof(proof)));
             }
             Notice::Admitted => {
                 progress.denials_received = 0;
@@ -124,6 +130,12 @@ impl Session {
             Notice::Done => self.on_done(),
             Notice::Stop => self.on_stop(cx),
             Notice::Trashed { chains } => self.on_trashed(&chains)?,
+            Notice::Checkpoints { labels } => self.on_checkpoints(cx, &labels)?,
+            Notice::WantPage { id, index } => {
+                let id = Hash::from_bytes(id.into());
+                self.on_want_page(cx, &id, index).map_err(IngestError::Rows)?;
+            }
+            Notice::Page { page } => return Ok(Some(Passed::Page(page.into()))),
         }
         Ok(None)
     }

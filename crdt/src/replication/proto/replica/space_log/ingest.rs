@@ -69,7 +69,8 @@ impl<B: Base> SpaceLog<B> {
         if self.is_payload_missing(&header, &payload) || self.exceeds_quota(&header, quota) {
             return Ok(Intake::Rejected);
         }
-        let header = header.verify().map_err(|_| Fault::Forged)?;
+        let expected = self.expected.take().filter(|checked| **checked == header);
+        let header = expected.map_or_else(|| header.verify(), Ok).map_err(|_| Fault::Forged)?;
         let entry = self.assemble(header, payload)?;
         for credential in credentials {
             self.store.keep_credential(&credential).map_err(IngestError::Rows)?;
@@ -80,6 +81,12 @@ impl<B: Base> SpaceLog<B> {
         let placed = self.ingest(now, &entry, authority).map_err(IngestError::Rows)?;
         self.note_revoked_citations(entry.header()).map_err(IngestError::Rows)?;
         Ok(Intake::Accepted(entry.header().id(), placed))
+    }
+
+    /// Saves the next [offer](Self::offer) the verification of this header.
+    #[cfg(feature = "net")]
+    pub(crate) fn expect(&mut self, header: Option<Checked<Header>>) {
+        self.expected = header;
     }
 
     /// Says why an entry was rejected.
@@ -147,7 +154,10 @@ impl<B: Base> SpaceLog<B> {
 
     /// Checks that a header follows its retained parent.
     fn check_parent(&self, header: &Header) -> Result<(), IngestError<B::Error>> {
-        let Some(parent) = header.parent() else { return Ok(()) };
+        // A survivor's parent may be gone.
+        let Some(parent) = header.parent().filter(|parent| !self.store.is_below(parent)) else {
+            return Ok(());
+        };
         let parent = self.store.header(&parent).map_err(IngestError::Rows)?;
         let follows = parent.is_some_and(|parent| header.follows(&parent).is_ok());
         if follows { Ok(()) } else { Err(Fault::Malformed.into()) }

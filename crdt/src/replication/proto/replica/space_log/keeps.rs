@@ -113,7 +113,7 @@ impl<B: Base> SpaceLog<B> {
             let is_closed = self.store.known(&cited.feed).is_none_or(|known| {
                 matches!(known.feed().shape(), Shape::Pinned(_)) || known.feed().tips().is_empty()
             });
-            if is_closed && self.store.position(cited)?.is_none() {
+            if is_closed && !self.store.holds(cited)? {
                 if self.cited_revoked.len() >= MAX_CITED {
                     self.cited_revoked.pop_first();
                 }
@@ -195,12 +195,14 @@ impl<B: Base> SpaceLog<B> {
             }
             FeedStatus::Open | FeedStatus::Void(_) => false,
         };
-        let follows = match header.parent() {
+        let follows = match self.store.parent_of(&header) {
+            _ if self.store.is_below(&header.id()) => false,
             None => header.authority() == Some(authority),
             Some(id) => {
                 let staged = self.store.staged(&id)?.map(|parent| parent.header().clone());
                 let parent = self.store.header(&id)?.or(staged);
-                parent.is_some_and(|parent| header.follows(&parent).is_ok())
+                let is_linked = header.parent() == Some(id);
+                parent.is_some_and(|parent| !is_linked || header.follows(&parent).is_ok())
             }
         };
         let is_fit = header.fits(&self.genesis, authority).is_ok()

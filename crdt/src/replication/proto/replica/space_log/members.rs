@@ -47,6 +47,7 @@ impl<B: Base> SpaceLog<B> {
     /// Loads the stored access operations and enforces the result, which usually changes nothing.
     pub(crate) fn load_access(&mut self) -> Result<(), B::Error> {
         self.store.import_earlier_trash()?;
+        self.await_seen(Time::ZERO);
         let headers: Vec<Checked<Header>> = self.store.operations().collect::<Result<_, _>>()?;
         let mut members = BTreeSet::new();
         for header in headers {
@@ -75,7 +76,7 @@ impl<B: Base> SpaceLog<B> {
         let is_changed = !members.is_empty();
         while let Some(member) = members.pop_first() {
             for pin in self.access.held(&member).collect::<Vec<_>>() {
-                if self.store.position(&pin)?.is_none() {
+                if !self.store.holds(&pin)? {
                     members.extend(self.access.release(&pin));
                 }
             }
@@ -110,7 +111,8 @@ impl<B: Base> SpaceLog<B> {
                 .known(&tip.entry.feed)
                 .is_some_and(|known| known.authority() == tip.authority)
         });
-        self.awaited.extend(pending.chain(kept.map(|tip| tip.entry)));
+        let pins = pending.chain(kept.map(|tip| tip.entry));
+        self.awaited.extend(pins.map(|pin| self.store.resolve(&pin)));
         let mut feeds: BTreeSet<FeedId> = before.iter().map(|pin| pin.feed).collect();
         feeds.retain(|feed| !self.awaited.iter().any(|pin| pin.feed == *feed));
         for feed in feeds {
@@ -250,7 +252,9 @@ impl<B: Base> SpaceLog<B> {
     /// Returns whether a cited entry need not be waited for, and the credential that proves this,
     /// if one was needed.
     pub(super) fn is_settled(&self, cited: &EntryId) -> Result<(bool, Option<Header>), B::Error> {
-        let is_held = self.store.position(cited)?.is_some();
+        let is_held = self.store.is_below(cited)
+            || self.is_stalled(&cited.feed)
+            || self.store.position(cited)?.is_some();
         if frontier::is_settled(cited, is_held, self.store.evidence(&cited.feed)) {
             return Ok((true, None));
         }
@@ -306,7 +310,7 @@ impl<B: Base> SpaceLog<B> {
     }
 
     /// Call this before access control forgets the evicted entries.
-    fn note_evicted_removals(&mut self, gone: &[EntryId]) {
+    pub(super) fn note_evicted_removals(&mut self, gone: &[EntryId]) {
         for id in gone {
             if let Some(member) = self.access.removed_in(id) {
                 let rights = Rights::of(&member, &self.access);

@@ -92,6 +92,7 @@ impl<B: Base> SpaceLog<B> {
             None => None,
         };
         // A Byzantine admin may pin an invalid chain, which no replica then retains.
+        let child = child.filter(|child| child.header().parent() == Some(id));
         let follows = child.is_none_or(|child| child.header().follows(&header).is_ok());
         let is_first = header.number() > 1 || header.authority() == Some(authority);
         let fits = header.fits(&self.genesis, authority).is_ok();
@@ -156,10 +157,11 @@ impl<B: Base> SpaceLog<B> {
     }
 
     /// Whether an entry and its ancestors are retained or staged, and written under `authority`.
-    pub(super) fn is_whole(&self, mut id: EntryId, authority: Authority) -> Result<bool, B::Error> {
+    pub(super) fn is_whole(&self, pin: EntryId, authority: Authority) -> Result<bool, B::Error> {
+        let mut id = self.store.resolve(&pin);
         while self.store.position(&id)?.is_none() {
             let Some(entry) = self.store.staged(&id)? else { return Ok(false) };
-            let Some(parent) = entry.header().parent() else {
+            let Some(parent) = self.store.parent_of(entry.header()) else {
                 return Ok(entry.header().authority() == Some(authority));
             };
             id = parent;

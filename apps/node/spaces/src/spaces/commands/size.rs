@@ -1,0 +1,60 @@
+//! Showing the size of a space, and shrinking it.
+
+use std::time::Duration;
+
+use aether_node_api::spaces as types;
+use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, unchanged};
+use indicatif::HumanBytes;
+
+use super::{archive, explain_owner};
+
+/// Returns nothing if the node is of an earlier release.
+async fn read(node: &Connected, space: &str) -> Option<types::SpaceBytes> {
+    node.client.space_sync(space).await.ok()?.bytes
+}
+
+/// Returns the rows that `aether space show` has about the size.
+pub(super) async fn rows(node: &Connected, space: &str) -> Vec<[String; 2]> {
+    let Some(bytes) = read(node, space).await else { return Vec::new() };
+    let [live, dead, trashed] = [bytes.live, bytes.dead, bytes.trashed].map(HumanBytes);
+    vec![
+        ["size".to_owned(), format!("{live} live, {dead} dead, {trashed} in the trash")],
+        ["checkpoints".to_owned(), if bytes.has_checkpoints { "on" } else { "off" }.to_owned()],
+    ]
+}
+
+pub(super) async fn checkpoint(
+    node: &Connected,
+    space: &str,
+    words: Option<String>,
+) -> anyhow::Result<()> {
+    let before = read(node, space).await;
+    let made = node.client.checkpoint_space(space, words.as_deref()).await;
+    explain_owner(node, space, words.is_some(), made).await?;
+    let is_same = before.is_some_and(|bytes| bytes.has_checkpoints && bytes.dead == 0);
+    unchanged::note_if(is_same, "the space has checkpoints, and no dead entries are known");
+    Ok(())
+}
+
+pub(super) async fn compact(
+    common: &Common,
+    remote: &Remote,
+    space: &str,
+    dry_run: bool,
+    words: Option<String>,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let bar = archive::spinner("{spinner} looking for reclaimable data, {elapsed}");
+    bar.enable_steady_tick(Duration::from_millis(100));
+    let compacted = node.client.compact_space_as(space, dry_run, words.as_deref()).await;
+    bar.finish_and_clear();
+    let compacted = explain_owner(&node, space, words.is_some(), compacted).await?;
+    unchanged::note_if(!dry_run && compacted.entries == 0, "there is nothing to reclaim");
+    if common.output == Output::Json {
+        return Ok(output::json(&compacted)?);
+    }
+    let types::SpaceCompacted { entries, bytes } = compacted;
+    let goes = if dry_run { "would remove" } else { "removing" };
+    output::note(&format!("{goes} the payloads of {entries} entries ({})", HumanBytes(bytes)));
+    Ok(())
+}
