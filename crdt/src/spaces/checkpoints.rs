@@ -72,7 +72,7 @@ impl Space {
     /// authors stay as they are, and nodes that are away lose no write.
     ///
     /// The store frees the disk space over time. To erase data for sure, [compact](Self::compact)
-    /// the space. A private space keeps its trash, so there only later compactions make checkpoints.
+    /// the space. A private space keeps its trash, so only its compactions make checkpoints.
     ///
     /// # Errors
     /// This node isn't an owner, a node of an [earlier release](CompactError::EarlierRelease) is

@@ -46,8 +46,8 @@ pub struct Compacted {
 pub enum CompactError {
     /// This node isn't an owner of the space.
     #[error(
-        "only an owner can compact a space: run this on a node that created the space, or with the \
-         recovery words if a person owns it"
+        "only an owner can compact a space or make a checkpoint: run this on a node that created \
+         the space, or with the recovery words if a person owns it"
     )]
     Owner,
     /// The stored space can't be read, or the space was closed or deleted.
@@ -68,8 +68,8 @@ pub enum CompactError {
     Restored,
     /// This node runs an earlier release, and so couldn't follow a checkpoint.
     #[error(
-        "node {0} runs an earlier release, which can't join a space that has checkpoints: upgrade it \
-         first, or if it is gone for good, expel it or wait 30 days"
+        "node {0} runs an earlier release, which can't join a space that has checkpoints: upgrade \
+         it first, or if it is gone for good, expel it or wait 30 days"
     )]
     EarlierRelease(aether_mesh::PeerId),
 }
@@ -83,8 +83,8 @@ impl Space {
     ///
     /// Live values that share an entry with dead ones are written again, so they then have this
     /// node as their author, and watchers are told of their keys. Writes that this node hasn't seen
-    /// yet still prevail. [`compact`] has the rules. In a [shared](crate::Spaces::open_shared) space,
-    /// such entries stay whole. If the space has [checkpoints](Self::checkpoint), this makes one.
+    /// yet still prevail. [`compact`] has the rules. In a [shared](crate::Spaces::open_shared)
+    /// space, such entries stay whole. A space with [checkpoints](Self::checkpoint) gets one.
     ///
     /// The compaction is recorded durably on this node when the call returns. Payloads are then
     /// dropped incrementally and the store's files are rewritten, which needs disk space for a

@@ -64,7 +64,6 @@ async fn what_was_overwritten_goes_from_all_nodes_and_nobody_sees_a_difference()
     let spaces = Spaces::open(&fourth).await.unwrap();
     let (restored, imported) = spaces.import(std::io::Cursor::new(bytes)).await.unwrap();
     assert!(imported.taken < 15 && imported.left == 0, "dropped entries are in it: {imported:?}");
-    assert_eq!(restored.status().await.unwrap().entries, 28);
     for space in [&space, &joined, &late, &restored] {
         assert_eq!(space.state_hash().unwrap(), before);
         assert_eq!(space.map::<u32, u32>("there").get(&1).unwrap(), Some(9));

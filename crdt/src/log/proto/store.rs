@@ -14,8 +14,8 @@
 //! [`Branches`](super::feed::Branches). Those also need 72 bytes of memory for each entry of the
 //! feed above the new one.
 //!
-//! Keys, locked entries, discards, checkpoints, restated values and the trash are parts with private
-//! state. The store passes each entry that it stores or drops on to them.
+//! Keys, locked entries, discards, checkpoints, restated values and the trash are parts with
+//! private state. The store passes each entry that it stores or drops on to them.
 
 mod catalog;
 mod checkpoints;

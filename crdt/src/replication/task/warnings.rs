@@ -54,6 +54,8 @@ const NO_ROLE: &str = "this node has no role in the space, so it receives nothin
 const KEEPER: &str = "this node is a keeper: it stores the space, and only members can read it";
 const LOCKED: &str = "can't be read yet, because their keys haven't arrived: let a writer that \
                       reads them sync, or if none is left, recover with the words again";
+const TWIN: &str = "another node is writing with this node's key, which is unsupported and may \
+                    lose writes of either node: stop one of them and give it its own data folder";
 
 fn describe(warning: &Warning, now: Wall) -> String {
     match warning {
@@ -120,11 +122,7 @@ fn describe(warning: &Warning, now: Wall) -> String {
         Warning::RevokedTooMuch { author } => {
             format!("this node didn't keep all revoked entries of {}", peer_id(author))
         }
-        Warning::Twin => {
-            "another node is writing with this node's key, which is unsupported and may lose \
-             writes of either node: stop one of them and give it its own data folder"
-                .to_owned()
-        }
+        Warning::Twin => TWIN.to_owned(),
     }
 }
 

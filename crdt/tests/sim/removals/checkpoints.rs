@@ -1,7 +1,7 @@
 //! Histories with checkpoints of two owners, removals, rolled-back disks, kills and late writers.
 //!
-//! All replicas agree, even if an owner lies. With honest owners, their values and authors are those
-//! of a replica that has never dropped anything.
+//! All replicas agree, even if an owner lies. With honest owners, their values and authors are
+//! those of a replica that has never dropped anything.
 
 mod cases;
 mod fleet;

@@ -151,8 +151,8 @@ impl<R: Rows> EntryStore<R> {
         self.discards.is_due() || self.discards.is_sweeping
     }
 
-    /// Has [`drop_some`](Self::drop_some) delete the entries that checkpoints have dropped, whatever
-    /// their effect. Returns whether that is new work.
+    /// Has [`drop_some`](Self::drop_some) delete the entries that checkpoints have dropped,
+    /// whatever their effect. Returns whether that is new work.
     pub(crate) fn start_sweeping(&mut self) -> bool {
         let is_new = self.checkpoints.is_unswept() && !self.discards.is_sweeping;
         if is_new {

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Copies a document's content, without its history, into a new document in the same space. The
-/// copy's `copied_from` key identifies the original. Responds once the copy is durable on this node.
+/// copy's `copied_from` key identifies the original. Responds once the copy is locally durable.
 #[utoipa::path(post, path = "/v1/spaces/{space}/documents/{document}/copy",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
