@@ -11,9 +11,13 @@ use crate::{
         directory::{self, DELETED, DOCUMENTS, RECORDS, RENEWED, Record},
         entry::Collection,
         map::{self, Action, Edit, Keys},
+        time::Wall,
     },
-    replication::{Space, WriteFailed},
+    replication::{Space, WriteFailed, wall},
 };
+
+/// How long compactions spare the earlier generation of a renewed document: 30 days.
+const RENEWED_MILLIS: u64 = 30 * 86_400_000;
 
 impl Document {
     /// Deletes the document on all replicas. Returns once locally durable. Its bytes stay on disk
@@ -84,8 +88,9 @@ impl Space {
         Ok(())
     }
 
-    /// Removes what concurrent writers have listed of deleted documents, and the marks of
-    /// renewed ones, which would keep their entries from being compacted.
+    /// Removes what concurrent writers have listed of deleted documents, which would keep their
+    /// entries from being compacted. So goes the mark of a renewed document that is old, or whose
+    /// name was deleted.
     pub(crate) async fn unlist_deleted(&self) -> Result<(), WriteFailed> {
         // Compaction reads the same store next, and reports a failure to do so.
         let edits = blocking(self, |space| Ok(leftovers(space)?)).await.unwrap_or_default();
@@ -113,7 +118,13 @@ fn leftovers(space: &Space) -> Result<Vec<Edit>, ReadError> {
         }
     }
     for row in map::scan(&RENEWED, Keys::All, rows) {
-        edits.extend(removal(&RENEWED, &row?.0));
+        let (key, alive) = row?;
+        let name = alive.last(rows, space.feeds())?.unwrap_or_default();
+        let long_ago = Wall::from_millis(wall().as_millis().saturating_sub(RENEWED_MILLIS));
+        let is_old = !directory::listers(rows, space.feeds(), &RENEWED, &key, long_ago)?.is_empty();
+        if is_old || names::lookup(space, &String::from_utf8_lossy(&name))?.is_empty() {
+            edits.extend(removal(&RENEWED, &key));
+        }
     }
     for row in map::scan(&DOCUMENTS, Keys::All, rows) {
         let (key, _) = row?;

@@ -22,8 +22,9 @@ impl Document {
     ///
     /// On all nodes, earlier handles then fail with [`DocumentError::Deleted`], and opening the
     /// name again yields the renewed document. The earlier one stays in the
-    /// [trash](crate::Space::trash) until the space is [compacted](crate::Space::compact). Edits of
-    /// nodes that hadn't heard of the renewal reach only that one, so restore it to see them.
+    /// [trash](crate::Space::trash) until a [compaction](crate::Space::compact) at least 30 days
+    /// later. Edits of nodes that hadn't heard of the renewal reach only that one, so restore it to
+    /// see them.
     ///
     /// # Errors
     /// The document is edited all the time, or the errors of [`view`](Self::view) and
@@ -34,6 +35,7 @@ impl Document {
                 let version = self.version().await?;
                 let read = self.view_at(version.clone(), Copy::exact).await?;
                 let mut copy = read.map_err(DocumentError::View)?;
+                self.space.document_names().expect_clash(self.name());
                 let next = self.later_generation();
                 let part = move |edit: &mut Edit<'_>| copy.step(edit).map(|()| copy.is_done());
                 next.commit_in_parts(part).await?;
@@ -74,7 +76,8 @@ impl Document {
             return Ok(());
         }
         let mark = |record: &Record| {
-            map::Edit::new(*RENEWED, *record.collection().id(), Action::Put(Vec::new())).ok()
+            let name = Action::Put(record.name.clone().into_bytes());
+            map::Edit::new(*RENEWED, *record.collection().id(), name).ok()
         };
         let marks = others.iter().filter_map(mark).collect();
         self.space.edit(marks).await.map_err(ChangeError::Write)?;

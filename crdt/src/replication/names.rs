@@ -35,6 +35,11 @@ impl DocumentNames {
         }
     }
 
+    /// Notes a clash that is about to end, and so needs no line in the log.
+    pub(crate) fn expect_clash(&mut self, name: &str) {
+        self.clashes.insert(name.to_owned());
+    }
+
     pub(super) fn problems(&self) -> Vec<Problem> {
         let kind = ProblemKind::OtherTemplate;
         self.clashes
@@ -46,8 +51,9 @@ impl DocumentNames {
 
 fn warning(name: &str) -> String {
     format!(
-        "the name {name:?} has another document than the one opened, from another template or a \
-         revoked deletion: `Space::documents_named` opens all; to add fields, keep the first \
+        "the name {name:?} has another document than the one opened, from another template, a \
+         revoked deletion or two renewals at once: `Space::documents_named` opens all; after \
+         renewals, renew it again, and find the other in the trash; to add fields, keep the first \
          template and use `Template::migrate`"
     )
 }

@@ -205,17 +205,18 @@ impl Space {
         if is_due.await != Some(true) {
             return Ok(());
         }
-        let selected = self.select(Some(wall())).await;
-        // After a failure too, the next survey waits until the space has grown.
-        let survey = selected.as_ref().ok().map(Selection::survey);
-        self.visit(move |replica, now| {
-            replica.note_survey(now, survey.unwrap_or(replica.survey()))
-        })
-        .await;
+        let selection = match self.select(Some(wall())).await {
+            Ok(selection) => selection,
+            Err(error) => {
+                self.visit(|replica, now| replica.skip_survey(now)).await;
+                return Err(error);
+            }
+        };
         *self.small_survey() = None;
-        let selection = selected?;
-        let paying =
-            self.visit(|replica, now| replica.should_sign(now, &selection).then_some(selection));
+        let paying = self.visit(|replica, now| {
+            replica.note_selection(now, &selection);
+            replica.should_sign(now, &selection).then_some(selection)
+        });
         match paying.await.flatten() {
             Some(selection) if self.earlier_node().await.is_none() => {
                 Ok(self.sign(selection).await?)

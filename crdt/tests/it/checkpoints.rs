@@ -126,7 +126,7 @@ async fn a_renewed_document_keeps_its_name_and_the_edits_of_a_node_that_was_away
     assert_eq!(renewed.history().await.unwrap().len(), 1);
     assert_eq!(space.contents().unwrap().documents, ["notes"]);
 
-    space.checkpoint().await.unwrap();
+    space.compact(|_| {}).await.unwrap();
     carry(&away, &one).await;
     space.checkpoint().await.unwrap();
     let [item] = &space.trash().list(10).await.unwrap()[..] else { panic!("not one item") };
@@ -134,6 +134,28 @@ async fn a_renewed_document_keeps_its_name_and_the_edits_of_a_node_that_was_away
     space.trash().restore(&item.id).await.unwrap();
     assert_eq!(notes(&space, "notes (restored)").content().await.unwrap(), late);
     assert_eq!(notes(&space, "notes").content().await.unwrap(), content);
+
+    space.delete_document("notes").await.unwrap();
+    space.compact(|_| {}).await.unwrap();
+    until("deleting the name has let all its history go", async || {
+        space.trash().restore(&item.id).await.is_err()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn small_removals_of_large_values_are_noticed() {
+    let first = node("removing", None).await;
+    let space = Spaces::open(&first).await.unwrap().create("fleet").await.unwrap();
+    let map = space.map::<u32, String>("large");
+    for key in [0].into_iter().chain(0..60) {
+        map.put(&key, &"x".repeat(100_000)).await.unwrap();
+    }
+    until("it is counted", async || space.footprint().await.unwrap().dead > 0).await;
+    for key in 0..60 {
+        map.remove(&key).await.unwrap();
+    }
+    until("they count", async || space.footprint().await.unwrap().live < 3 << 20).await;
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@
 //! | set `aether documents` | a document's name | |
 //! | map `aether documents v2` | hash of the name (16), document (16) | a [`Record`] |
 //! | set `aether deleted documents` | a document (16) | |
-//! | set `aether renewed documents` | a deleted document (16) that checkpoints keep | |
+//! | map `aether renewed documents` | a deleted document (16) that is still kept | its name |
 //!
 //! Each author lists a document in the entry of its own first change. So a document stays listed as
 //! long as any of its changes counts.
@@ -52,10 +52,10 @@ pub static RECORDS: LazyLock<Collection> =
 /// The set of the deleted documents.
 pub static DELETED: LazyLock<Collection> =
     LazyLock::new(|| Collection::new(Kind::Set, "aether deleted documents"));
-/// The set of the deleted documents that go on in a later generation. Their changes are kept until
-/// a compaction, since some may come from a node that hadn't heard of that.
+/// The map of the deleted documents that go on in a later generation. Their changes are kept, since
+/// more may come from a node that hasn't heard of that.
 pub static RENEWED: LazyLock<Collection> =
-    LazyLock::new(|| Collection::new(Kind::Set, "aether renewed documents"));
+    LazyLock::new(|| Collection::new(Kind::Map, "aether renewed documents"));
 
 /// Maximum size of a template in a record. A larger one is recorded only by its hash.
 const MAX_TEMPLATE: usize = 256 << 10;

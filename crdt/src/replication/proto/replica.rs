@@ -572,9 +572,6 @@ impl<B: Base> Replica<B> {
         sessions.after_input(&mut cx);
         self.log
             .review_checkpoints(now, |feeds| self.sessions.is_caught_up_in(&self.synced, feeds));
-        if self.log.news().is_dropped {
-            self.checkpointing.on_dropped();
-        }
         self.encryption.schedule_pass(now, &mut self.log, &mut self.random);
         self.doubt.store(self.log.store_mut().rows_mut())
     }
@@ -589,6 +586,9 @@ impl<B: Base> Replica<B> {
         self.log.store_mut().rows_mut().settled(generation);
         let durable = self.commits.on_persisted(generation, &mut self.synced, &mut self.outbox);
         self.sessions.acknowledge(&durable.acks, &mut self.outbox);
+        if durable.is_dropped {
+            self.checkpointing.on_dropped();
+        }
         for feed in durable.forked.iter().copied() {
             self.announce_fork(now, feed)?;
         }

@@ -12,6 +12,8 @@ use super::standing;
 
 /// How long a keeper gets to fetch the files that it lacks.
 const KEEPER_PATIENCE: Duration = Duration::from_secs(3);
+/// More dead bytes than a small space has between two automatic checkpoints.
+const OVERDUE_BYTES: u64 = 16 << 20;
 
 pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
     let mut problems = Vec::new();
@@ -60,7 +62,9 @@ async fn check_size(space: &Space) -> Option<Finding> {
         HumanBytes(size.live)
     );
     let advice = format!("on an owner's node, run `aether space checkpoint {}`", space.id());
-    (!size.has_checkpoints).then(|| info("spaces", &says, Some(&advice)))
+    // Automatic checkpoints pause for an owner that is away, and for a node of an earlier release.
+    let is_overdue = size.dead > OVERDUE_BYTES.max(4 * size.live);
+    (!size.has_checkpoints || is_overdue).then(|| info("spaces", &says, Some(&advice)))
 }
 
 async fn check_keeper(space: &Space) -> Option<Finding> {

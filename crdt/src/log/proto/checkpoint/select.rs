@@ -36,6 +36,8 @@ pub struct Survey {
     pub live: u64,
     /// The entries that it no longer depends on.
     pub dead: u64,
+    /// The number of entries.
+    pub entries: u64,
     /// The last position that was read.
     pub at: Position,
 }
@@ -49,6 +51,8 @@ pub struct Selection {
     /// The checkpoints and the last entries that the choice relies on.
     pub(crate) known: Vec<Label>,
     pub(crate) tips: Vec<EntryId>,
+    /// Whether the survey may count entries that those checkpoints have dropped.
+    pub(crate) is_unswept: bool,
 }
 
 impl Selection {
@@ -173,6 +177,7 @@ impl<R: Rows> Selector<'_, R> {
         let feed = header.feed();
         let tip = Tip { number: header.number(), hash: header.hash() };
         let size = size_of(header, entry.payload().as_bytes().len());
+        self.survey.entries += 1;
         if self.store.is_cut(&feed, tip.number) {
             self.survey.dead += size;
             return;
@@ -229,6 +234,8 @@ impl<R: Rows> Selector<'_, R> {
             checkpoint.cuts.clone_from(&store.catalog().checkpoint().cuts);
             dropped = 0;
         }
-        Ok(Selection { survey, dropped, checkpoint, known: store.checkpoints().labels(), tips })
+        let known = store.checkpoints().labels();
+        let is_unswept = store.checkpoints().is_unswept();
+        Ok(Selection { survey, dropped, checkpoint, known, tips, is_unswept })
     }
 }

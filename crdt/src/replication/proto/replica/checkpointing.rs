@@ -5,7 +5,7 @@
 //! |---|---|
 //! | 34, 3 | nothing: the space is to have checkpoints, even before its first |
 //! | 34, 4 | the owner's key of a shared space (32) |
-//! | 34, 5 | the last survey: live and dead bytes, and its position (8 each) |
+//! | 34, 5 | the last survey: live and dead bytes, entries, and its position (8 each) |
 
 use aether_core::{
     PublicKey, SecretKey, Time,
@@ -52,7 +52,9 @@ impl Checkpointing {
             let mut reader = Reader::new(&value);
             let live = reader.u64()?;
             let dead = reader.u64()?;
-            Ok::<_, WireError>(Survey { live, dead, at: Position::from_number(reader.u64()?) })
+            let entries = reader.u64()?;
+            let at = Position::from_number(reader.u64()?);
+            Ok::<_, WireError>(Survey { live, dead, entries, at })
         };
         let survey = rows.get(&SURVEY)?.and_then(|value| read(value).ok()).unwrap_or_default();
         let key = rows.get(&SHARED_KEY)?.and_then(|value| value.try_into().ok());
@@ -117,24 +119,40 @@ impl<B: Base> Replica<B> {
             - self.checkpointing.added_before
     }
 
-    /// Whether the space has shrunk, or grown by half, since the last survey.
+    /// Whether the space has shrunk, or grown by half, since the last survey. Entries count beside
+    /// bytes, because a small removal may end a large value.
     pub fn needs_survey(&self) -> bool {
         let Checkpointing { survey, is_outdated, .. } = self.checkpointing;
         let store = self.log.store();
-        let has_grown =
-            self.unsurveyed_bytes() >= MIN_DEAD_BYTES.max(survey.live + survey.dead) / 2;
+        let bytes = survey.live + survey.dead;
+        let later = store.last().as_number().saturating_sub(survey.at.as_number());
+        let has_grown = self.unsurveyed_bytes() >= MIN_DEAD_BYTES.max(bytes) / 2
+            || (bytes > MIN_DEAD_BYTES && later > survey.entries / 2);
         (is_outdated || has_grown) && !store.is_dropping() && !store.checkpoints().is_unswept()
     }
 
-    /// Records what [`select`](crate::proto::checkpoint::select) has found.
-    pub fn note_survey(&mut self, now: Time, survey: Survey) {
+    /// Records what [`select`](crate::proto::checkpoint::select) has found. If a checkpoint has
+    /// overtaken it, another survey is needed.
+    pub fn note_selection(&mut self, now: Time, selection: &Selection) {
+        self.note_survey(now, selection.survey());
+        let is_overtaken =
+            selection.is_unswept || selection.known != self.log.store().checkpoints().labels();
+        self.checkpointing.is_outdated = is_overtaken && !self.has_failed();
+    }
+
+    /// Notes that a survey has failed. The next waits until the space has grown.
+    pub fn skip_survey(&mut self, now: Time) {
+        self.note_survey(now, Survey { at: self.log.store().last(), ..self.survey() });
+    }
+
+    fn note_survey(&mut self, now: Time, survey: Survey) {
         let later = self.log.store().last().as_number().saturating_sub(survey.at.as_number());
         self.checkpointing.survey = survey;
         self.checkpointing.added_earlier = later * USUAL_ENTRY_BYTES;
         self.checkpointing.added_before = self.log.store().added();
         self.checkpointing.is_outdated = false;
         let mut writer = Writer::default();
-        writer.u64(survey.live).u64(survey.dead).u64(survey.at.as_number());
+        writer.u64(survey.live).u64(survey.dead).u64(survey.entries).u64(survey.at.as_number());
         self.put_row(now, SURVEY, writer.finish());
     }
 

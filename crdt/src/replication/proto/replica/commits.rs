@@ -144,6 +144,8 @@ pub(super) struct Durable {
     pub(super) grown: Vec<FeedId>,
     /// Whether one of them has forked or shrunk, which only a comparison shows.
     pub(super) is_reshaped: bool,
+    /// Whether a compaction or checkpoint has left the disk with fewer entries.
+    pub(super) is_dropped: bool,
 }
 
 /// The replies of the current input, and the earlier batches that aren't synced yet.
@@ -226,6 +228,7 @@ impl Commits {
             }
             if batch.news.is_dropped {
                 outbox.push(Output::Dropped);
+                durable.is_dropped = true;
             }
             durable.acks.extend(batch.replies.emit(outbox));
             durable.forked.extend(batch.news.forked);

@@ -8,6 +8,7 @@ use aether_core::PublicKey;
 use super::{Warning, role::OwnRole, signers::Signers, space_log::SpaceLog};
 use crate::log::proto::{
     access::{MAX_NAMED, MAX_OPERATIONS},
+    directory,
     entry::{Collection, MAX_OVER},
     rows::Base,
 };
@@ -129,6 +130,15 @@ impl KeeperQuota {
         let applies = log.genesis().is_private() && (self.always_applies || role.is_keeper(log));
         applies.then(|| self.bytes.unwrap_or(DEFAULT_KEEPER_QUOTA))
     }
+}
+
+/// Whether a warning is about a document that has been deleted or renewed since.
+pub(super) fn is_of_deleted_document<B: Base>(log: &SpaceLog<B>, warning: &Warning) -> bool {
+    let Warning::NearLimit(Usage { limit, .. }) = warning else { return false };
+    let (Limit::Weight(document) | Limit::Actors(document) | Limit::Slots(document)) = limit else {
+        return false;
+    };
+    directory::is_deleted(log.store().rows(), document).unwrap_or(false)
 }
 
 /// Returns a warning for each limit of the space that is near. Linear in the members.

@@ -199,7 +199,12 @@ impl<B: Base> Replica<B> {
 
     /// Returns the active warnings.
     pub fn warnings(&self, now: Time) -> impl Iterator<Item = Warning> {
-        self.warnings.active(now).chain(limits::warnings(&self.log, &self.signers, self.quota()))
+        let is_current = |warning: &Warning| !limits::is_of_deleted_document(&self.log, warning);
+        self.warnings.active(now).filter(is_current).chain(limits::warnings(
+            &self.log,
+            &self.signers,
+            self.quota(),
+        ))
     }
 
     /// Returns all that needs attention: a lost role, the [warnings](Self::warnings), and peers

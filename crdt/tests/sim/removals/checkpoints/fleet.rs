@@ -94,7 +94,7 @@ impl Fleet {
         let owner = &mut self.nodes[0];
         if owner.needs_survey() {
             let Ok(selection) = select(owner.book(), Some(Wall::at((Time::ZERO, WALL), self.now)));
-            owner.note_survey(self.now, selection.survey());
+            owner.note_selection(self.now, &selection);
             if owner.should_sign(self.now, &selection) {
                 owner.checkpoint(self.now, 0, selection);
             }

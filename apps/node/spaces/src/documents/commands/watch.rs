@@ -1,6 +1,9 @@
 //! `aether doc watch`.
 
-use aether_node_api::{client::Events, documents::DocumentEvent};
+use aether_node_api::{
+    client::{ClientError, Events},
+    documents::DocumentEvent,
+};
 use aether_node_frame::terminal::{Common, Connected, NoNode, Output, output, watch_for};
 use anyhow::bail;
 use futures::{FutureExt as _, StreamExt as _};
@@ -16,14 +19,27 @@ pub(super) async fn watch(common: &Common, args: &DocWatchArgs) -> anyhow::Resul
     let node = connect(common, doc)?;
     let events = node.client.watch_document(&doc.space, &doc.name).await;
     let events = node.explain(events)?;
+    let first = node.client.document(&doc.space, &doc.name, None).await.ok();
     let work =
         Box::pin(with_notes(&node, &doc.space, print(common.output, &node, doc, events, *count)));
     let ended = watch_for(*timeout, *count, "not all changes arrived", work).await;
     // The stream of a node that still serves the space ends only with the document.
-    if ended.as_ref().is_err_and(anyhow::Error::is::<NoNode>) && is_unlisted(&node, doc).await {
-        bail!("the document {:?} was deleted", doc.name);
+    if ended.as_ref().is_err_and(anyhow::Error::is::<NoNode>) {
+        if is_unlisted(&node, doc).await {
+            bail!("the document {:?} was deleted", doc.name);
+        }
+        if let Some(first) = first
+            && lacks_version(&node, doc, &first.version).await
+        {
+            bail!("the document {:?} was renewed: watch it again", doc.name);
+        }
     }
     ended
+}
+
+async fn lacks_version(node: &Connected, doc: &DocArgs, version: &[String]) -> bool {
+    let found = node.client.document(&doc.space, &doc.name, Some(version)).await;
+    matches!(found, Err(ClientError::Refused(problem)) if problem.status == 404)
 }
 
 async fn print(

@@ -8,6 +8,9 @@ use indicatif::HumanBytes;
 
 use super::{archive, explain_owner};
 
+/// The size up to which a node counts the dead bytes at each request.
+const EXACT_BYTES: u64 = 1 << 20;
+
 /// Returns nothing if the node is of an earlier release.
 async fn read(node: &Connected, space: &str) -> Option<types::SpaceBytes> {
     node.client.space_sync(space).await.ok()?.bytes
@@ -31,8 +34,12 @@ pub(super) async fn checkpoint(
     let before = read(node, space).await;
     let made = node.client.checkpoint_space(space, words.as_deref()).await;
     explain_owner(node, space, words.is_some(), made).await?;
-    let is_same = before.is_some_and(|bytes| bytes.has_checkpoints && bytes.dead == 0);
-    unchanged::note_if(is_same, "the space has checkpoints, and no dead entries are known");
+    match before {
+        Some(bytes) if bytes.has_checkpoints && bytes.dead == 0 && bytes.live <= EXACT_BYTES => {
+            unchanged::note_if(true, "the space has checkpoints, and no dead entries");
+        }
+        _ => output::note("the space has checkpoints now; `aether space show` tells its size"),
+    }
     Ok(())
 }
 
