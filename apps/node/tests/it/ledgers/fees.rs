@@ -16,7 +16,10 @@ async fn fees_go_to_the_recipient_or_else_can_be_collected_by_the_validator() {
         done(&node, &["send", ledger, "main", "1"]);
     }
     assert_eq!(done(&node, &["balance", "named", "club"]), "6");
-    assert_eq!(done(&node, &["history", "named", "club"]).matches("fee").count(), 2);
+    // A hash may have the letters too.
+    let history = done(&node, &["history", "named", "club"]);
+    let words = history.split(|letter: char| !letter.is_alphanumeric());
+    assert_eq!(words.filter(|word| matches!(*word, "fee" | "fees")).count(), 2, "{history}");
     let exported = done(&node, &["export", "named"]);
     let first: Value = serde_json::from_str(exported.lines().next().unwrap()).unwrap();
     assert_eq!(first["fee_to"], club);
