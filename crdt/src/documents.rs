@@ -33,6 +33,7 @@ pub mod proto;
 mod receipts;
 #[cfg(feature = "net")]
 mod renewal;
+#[cfg(feature = "net")]
 mod replace_text;
 #[cfg(feature = "net")]
 pub(crate) mod restoring;

@@ -282,13 +282,12 @@ impl Devices {
         Ok(reply.output)
     }
 
-    /// Makes a checkpoint, unless a device runs the last release. Then compacts the space, unless
-    /// the founder refuses because it was restored and hasn't synced.
+    /// Makes a checkpoint, unless a device began with the last release. Then compacts the space,
+    /// unless the founder refuses because it was restored and hasn't synced.
     fn compact(&self) -> Result<()> {
         let words = if self.plan.keeper().is_some() { private::WORDS } else { "" };
-        match self.must(FOUNDER, &format!("space checkpoint {NAME} {words}")) {
-            Err(error) if error.to_string().contains("earlier release") => {}
-            result => result?,
+        if self.plan.released.is_empty() {
+            self.must(FOUNDER, &format!("space checkpoint {NAME} {words}"))?;
         }
         match self.must(FOUNDER, &format!("space compact {NAME} {words}")) {
             Err(error) if error.to_string().contains("may run on a restored copy") => Ok(()),
