@@ -376,7 +376,8 @@ impl<R: Rows> EntryStore<R> {
     /// Returns how much of the chain that ends at a pinned entry is staged. Reads the staged
     /// entries.
     pub fn staged_to(&self, pin: EntryId) -> Result<Staged, R::Error> {
-        let (mut next, mut above) = (self.resolve(&pin), None);
+        let mut next = self.resolve(&pin);
+        let mut above = None;
         loop {
             if self.position(&next)?.is_some() {
                 return Ok(Staged::Whole);
@@ -398,7 +399,8 @@ impl<R: Rows> EntryStore<R> {
         pin: &EntryId,
         authority: Authority,
     ) -> Result<Vec<Checked<Header>>, R::Error> {
-        let (mut chain, mut at) = (Vec::new(), Some(self.resolve(pin)));
+        let mut chain = Vec::new();
+        let mut at = Some(self.resolve(pin));
         while let Some(id) = at {
             if self.position(&id)?.is_some() {
                 break;
