@@ -358,6 +358,12 @@ async fn group_with_a_wiped_validator(mesh: &str, count: usize) -> Vec<Node> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_that_needs_a_wiped_validator_is_unavailable_though_all_are_connected() {
     let nodes = group_with_a_wiped_validator("outages-stalled", 3).await;
+    // While the validator starts, the others count on its vote. So they may see a quorum between
+    // its catching up and its abstaining.
+    for node in &nodes[..2] {
+        let abstains = || stdout(&run(node, "group status sales")).contains("it has lost votes");
+        until("the abstention", || async { abstains() }).await;
+    }
     for (node, says) in nodes.iter().zip(["no quorum has voted", "no quorum has", "lost its votes"])
     {
         until(says, || async { health(node).await.summary.contains(says) }).await;
