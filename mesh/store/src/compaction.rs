@@ -45,6 +45,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The engine's bottom level, which has no older rows below it.
 const LAST_LEVEL: u8 = 6;
 
+/// Bytes of newer tables below which a keyspace isn't merged for its removed rows alone.
+const MIN_RECLAIMED: u64 = 4 << 20;
+
 /// Each keyspace by name, with the LSM-tree versions that readers were using at the last check.
 type Held = BTreeMap<String, (Keyspace, Versions)>;
 
@@ -75,6 +78,9 @@ impl Compactor {
                     compact_due(&shared, (&keyspace, &mut held), &strategy, &ends);
                 }
                 for (keyspace, versions) in held.values_mut() {
+                    if !ends.load(Relaxed) {
+                        reclaim(&shared, keyspace);
+                    }
                     *versions = shared.views.prune_versions(keyspace);
                 }
             }
@@ -138,6 +144,29 @@ fn compact_due(
             }
             _ => return,
         }
+    }
+}
+
+/// Merges all tables of a small keyspace if many of its rows are removals. The strategy goes by
+/// sizes, and removals are small, so it would keep some 300 MB however little is live.
+fn reclaim(shared: &Shared, keyspace: &Keyspace) {
+    let tree = &keyspace.tree;
+    let size = tree.disk_space();
+    let version = tree.current_version();
+    let last = version.level(usize::from(LAST_LEVEL)).map_or(0, |level| level.size());
+    let rows: u64 = version.iter_tables().map(|table| table.metadata.item_count).sum();
+    drop(version);
+    let pays = size <= 2 * MAX_BASE_LEVEL
+        && size.saturating_sub(last) >= MIN_RECLAIMED.max(last / 4)
+        && tree.tombstone_count() >= rows / 4;
+    // The merge may drop the newest row of all tables. The engine then retains its journals until
+    // it flushes a newer one, so there must be one to flush.
+    if pays
+        && !tree.active_memtable().is_empty()
+        && shared.has_capacity_for(size)
+        && let Err(error) = merge_levels(shared, keyspace, shared.gc_watermark())
+    {
+        tracing::error!(%error, keyspace = %keyspace.name(), "compaction failed");
     }
 }
 
@@ -245,6 +274,34 @@ mod tests {
             thread::sleep(Duration::from_millis(10));
             std::fs::read_dir(&tables).unwrap().count() == 1
         }));
+    }
+
+    #[test]
+    fn removed_rows_free_their_space_long_before_a_level_is_full() {
+        let store = Store::temporary(Options::default()).unwrap();
+        let keyspace = store.keyspace("k").unwrap();
+        let commit = |batch| store.commit(batch, Durability::Buffered).wait().unwrap();
+        let noise = |at: u64| xxhash_rust::xxh3::xxh3_64(&at.to_le_bytes()).to_le_bytes();
+        let value: Vec<u8> = (0..12_500).flat_map(noise).collect();
+        for key in 0..200 {
+            let mut batch = Batch::new();
+            batch.put(&keyspace, [key], &value);
+            batch.put(&keyspace, [255], &[key]);
+            commit(batch);
+        }
+        keyspace.engine.rotate_memtable_and_wait().unwrap();
+        let mut batch = Batch::new();
+        (1..200).for_each(|key| _ = batch.remove(&keyspace, [key]));
+        commit(batch);
+        keyspace.engine.rotate_memtable_and_wait().unwrap();
+        let mut batch = Batch::new();
+        batch.put(&keyspace, [255], &[0]);
+        commit(batch);
+        assert!((0..6_000).any(|_| {
+            thread::sleep(Duration::from_millis(10));
+            keyspace.engine.disk_space() < 1 << 20
+        }));
+        assert_eq!(*keyspace.get(&[0]).unwrap().unwrap(), *value);
     }
 
     #[test]
