@@ -6,10 +6,10 @@
 //! to differ; see "Taming the many EdDSAs", eprint 2020/1244). The only exception is ledger
 //! transactions, which use validity criteria that allow batch verification.
 
-use std::fmt;
+use std::{cell::Cell, fmt};
 
 use data_encoding::HEXLOWER;
-use ed25519_dalek::Signer as _;
+use ed25519_dalek::{Signer as _, VerifyingKey};
 
 use crate::Hash;
 
@@ -69,7 +69,7 @@ impl PublicKey {
     /// Rejects a key that strict verification would never accept: one that isn't a curve point, or
     /// has small order.
     pub fn check(&self) -> Result<(), InvalidPublicKey> {
-        match ed25519_dalek::VerifyingKey::from_bytes(&self.0) {
+        match VerifyingKey::from_bytes(&self.0) {
             Ok(key) if !key.is_weak() => Ok(()),
             _ => Err(InvalidPublicKey),
         }
@@ -77,7 +77,15 @@ impl PublicKey {
 
     /// Strictly verifies a signature over a hash. Takes about 60 µs.
     pub fn verify(&self, hash: &Hash, signature: &Signature) -> Result<(), InvalidSignature> {
-        let key = ed25519_dalek::VerifyingKey::from_bytes(&self.0).map_err(|_| InvalidSignature)?;
+        thread_local! {
+            /// Signatures come in runs of one key, and decompressing it is a twelfth of the work.
+            static LAST_KEY: Cell<Option<VerifyingKey>> = const { Cell::new(None) };
+        }
+        let key = match LAST_KEY.get().filter(|last| *last.as_bytes() == self.0) {
+            Some(last) => last,
+            None => VerifyingKey::from_bytes(&self.0).map_err(|_| InvalidSignature)?,
+        };
+        LAST_KEY.set(Some(key));
         let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
         key.verify_strict(hash.as_bytes(), &signature).map_err(|_| InvalidSignature)
     }
