@@ -269,6 +269,23 @@ fn what_a_remaining_writer_has_built_on_is_kept_in_its_absence() {
 }
 
 #[test]
+fn a_member_that_returns_does_not_keep_its_own_revoked_writes() {
+    for role in [Role::Writer, Role::Admin] {
+        let mut network = family();
+        network.devices[FRIEND].put(1).unwrap();
+        assert!(network.devices[OWNER].expel(FRIEND));
+        assert!(network.change(OWNER, FRIEND, Change::Grant(role)));
+        // An archive brings the removal and the grant in one input, as a pack does.
+        let both = network.devices[OWNER].replica.base_mut().clone();
+        network.devices[FRIEND].import(both);
+        network.heal(&[OWNER, FRIEND]);
+        assert!(!network.devices[OWNER].shows(1) && !network.devices[FRIEND].shows(1));
+        network.meet_and(OWNER, FRIEND, |owner| assert!(owner.restore()));
+        assert!(network.devices[OWNER].shows(1));
+    }
+}
+
+#[test]
 fn an_archive_has_what_was_kept_whoever_signed_the_removal() {
     let (mut network, _) = expelled_behind(PHONE);
     network.meet(OWNER, PHONE);

@@ -20,15 +20,21 @@ impl Access {
         self.removals(member, Role::Reader)
     }
 
-    /// Returns the effective removals, pending or not, that apply to a feed or to the admin who
-    /// signed its grant.
+    /// Returns the effective removals of a feed's author, pending or not, that apply to the feed.
+    pub(crate) fn removals_about(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+    ) -> impl Iterator<Item = EntryId> {
+        self.removals_of(feed.author).filter(move |id| self.is_about(*id, feed, authority))
+    }
+
+    /// Returns those, and the removal of the admin who signed the feed's grant.
     pub(crate) fn removals_against(
         &self,
         feed: FeedId,
         authority: Authority,
     ) -> impl Iterator<Item = EntryId> {
-        let own =
-            self.removals_of(feed.author).filter(move |id| self.is_about(*id, feed, authority));
         let admin = match authority {
             Authority::Grant(grant) if self.rank(feed, authority).is_err() => {
                 Some(grant.feed.author)
@@ -36,7 +42,7 @@ impl Access {
             _ => None,
         };
         let of_admin = admin.and_then(|admin| self.removals(admin, Role::Admin).last());
-        own.chain(of_admin)
+        self.removals_about(feed, authority).chain(of_admin)
     }
 
     /// Returns a hash of all effective removals.

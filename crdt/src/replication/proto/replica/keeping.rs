@@ -119,7 +119,7 @@ impl Keeping {
         }
         if self.signs(writer) {
             // If a limit refuses the keep, the entries go to the trash.
-            unless_refused(writer.keep(writer.log.revocable_tips()?))?;
+            unless_refused(writer.keep(writer.log.revocable_tips(writer.signers.me())?))?;
         }
         writer.log.cut_deferred()?;
         writer.follow_log();

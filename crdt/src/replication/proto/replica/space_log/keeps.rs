@@ -29,11 +29,16 @@ impl<B: Base> SpaceLog<B> {
     }
 
     /// Returns the tips of the content that counts now, and wouldn't after the deferred cuts.
-    pub(crate) fn revocable_tips(&self) -> Result<Vec<KeptTip>, B::Error> {
+    /// Leaves out what a removal of `signer` revokes, so that a later grant doesn't undo it.
+    pub(crate) fn revocable_tips(&self, signer: PublicKey) -> Result<Vec<KeptTip>, B::Error> {
         let mut tips = Vec::new();
         for known in self.deferred.iter().flatten().filter_map(|feed| self.store.known(feed)) {
             let feed = known.id();
             let authority = known.authority();
+            if feed.author == signer && self.access.removals_about(feed, authority).next().is_some()
+            {
+                continue;
+            }
             let pinned = match self.access.standing(feed, authority) {
                 FeedStatus::Pinned(pinned) => Some(pinned),
                 FeedStatus::Void(Void::Removed { .. } | Void::Grant) => None,
