@@ -306,7 +306,7 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
     let node = Connected::new(common, remote)?;
     let space = node.explain(node.client.space(space, true).await)?;
     if common.output == Output::Json {
-        return Ok(output::json(&space)?);
+        return size::print_json(&node, &space).await;
     }
     let status = &space.status;
     let disk = match status.has_failed {

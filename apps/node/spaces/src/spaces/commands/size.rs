@@ -5,6 +5,7 @@ use std::time::Duration;
 use aether_node_api::spaces as types;
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, output, unchanged};
 use indicatif::HumanBytes;
+use serde::Serialize;
 
 use super::{archive, explain_owner};
 
@@ -12,8 +13,20 @@ use super::{archive, explain_owner};
 const EXACT_BYTES: u64 = 1 << 20;
 
 /// Returns nothing if the node is of an earlier release.
-async fn read(node: &Connected, space: &str) -> Option<types::SpaceBytes> {
+pub(super) async fn read(node: &Connected, space: &str) -> Option<types::SpaceBytes> {
     node.client.space_sync(space).await.ok()?.bytes
+}
+
+/// Prints a space as JSON, with its size.
+pub(super) async fn print_json(node: &Connected, space: &types::Space) -> anyhow::Result<()> {
+    #[derive(Serialize)]
+    struct Shown<'a> {
+        #[serde(flatten)]
+        space: &'a types::Space,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        bytes: Option<types::SpaceBytes>,
+    }
+    Ok(output::json(&Shown { space, bytes: read(node, &space.id).await })?)
 }
 
 /// Returns the rows that `aether space show` has about the size.

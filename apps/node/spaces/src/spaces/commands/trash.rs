@@ -10,7 +10,7 @@ use aether_node_frame::terminal::{
 use anyhow::ensure;
 use indicatif::HumanBytes;
 
-use super::members::names;
+use super::{members::names, size};
 use crate::spaces::cli::{Member, RestoreArgs, TrashArgs};
 
 /// The number of names that a note lists.
@@ -125,6 +125,14 @@ fn summary(restored: &SpaceRestored) -> String {
     }
 }
 
+/// Says that a restoration may be incomplete. A space of people is private, and keeps its trash.
+async fn note_checkpoints(node: &Connected, space: &str) {
+    let has_checkpoints = size::read(node, space).await.is_some_and(|bytes| bytes.has_checkpoints);
+    if has_checkpoints && names(node, space).await.is_empty() {
+        output::note("values that a checkpoint has dropped can only be restored from a backup");
+    }
+}
+
 pub(super) async fn restore(common: &Common, args: RestoreArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.remote)?;
     let device = device(&node, &args.space, args.device.as_ref()).await?;
@@ -151,6 +159,7 @@ pub(super) async fn restore(common: &Common, args: RestoreArgs) -> anyhow::Resul
         ));
     }
     if let Some(device) = &device {
+        note_checkpoints(&node, &args.space).await;
         let first = node.client.space_trash(&args.space, Some(device), None, MAX_NAMED).await;
         for item in first.unwrap_or_default().iter().filter(|item| item.kind == "revoked") {
             output::note(&format!(
