@@ -8,6 +8,8 @@ mod handle;
 mod members;
 #[cfg(feature = "net")]
 mod open_map;
+#[cfg(feature = "net")]
+mod owner_key;
 pub mod proto;
 #[cfg(feature = "net")]
 mod registry;
@@ -19,11 +21,14 @@ mod service;
 mod task;
 
 #[cfg(feature = "net")]
-pub(crate) use self::registry::{Maps, configure};
-#[cfg(feature = "net")]
 pub use self::{
     error::PartitionError,
     handle::PartitionedMap,
     members::{CopyState, PartitionCopy, PartitionMember, PartitionStatus},
     scan::{ParseCursorError, ScanCursor, ScanPage},
+};
+#[cfg(feature = "net")]
+pub(crate) use self::{
+    owner_key::share_owner_key,
+    registry::{Maps, configure},
 };

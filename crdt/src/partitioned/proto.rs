@@ -43,6 +43,8 @@
 //!   complete copy, and a copy is only complete after comparison with every reachable member. Not
 //!   covered: while nodes with the old list are cut off from those with the new one, each side may
 //!   form its own quorum and miss the other's writes until they reconnect.
+//! - **Checkpoints.** A copy that has skipped dropped entries covers their values without showing
+//!   them. It counts in no quorum until it has the entries that replaced them.
 //! - **A failed write** may still take effect, since its coordinator may have stored it.
 //!
 //! # Repair

@@ -15,11 +15,12 @@ use crate::{
     replication::{DriverHandle, Space},
 };
 
-/// Writes the settings of a new map to its control space.
+/// Writes the owner's key and the settings of a new map to its control space.
 pub(crate) async fn configure(
     control: &Space,
     partitioning: Partitioning,
 ) -> Result<(), PartitionError> {
+    super::share_owner_key(control).await?;
     let settings = Action::Put(partitioning.encode());
     task::set(control, placement::config(), Vec::new(), settings).await
 }

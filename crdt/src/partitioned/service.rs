@@ -133,7 +133,7 @@ async fn write(
     }
 }
 
-/// Returns the copy to read, the view, whether this node is an owner, and the causal context.
+/// Returns the copy to read, the view, whether it counts in quorums, and the causal context.
 async fn readable(
     shared: &Shared,
     partition: u16,
@@ -148,9 +148,10 @@ async fn readable(
     let copy = shared.copy(partition).ok_or(Declined::NotWhole)?;
     let space = copy.id();
     let context = shared.call_driver(|reply| PartitionRequest::Context { space, reply }).await;
-    let context = ByteVec::from(write_context(&context.ok_or(Declined::Failed)?));
+    let (context, is_exact) = context.ok_or(Declined::Failed)?;
+    let context = ByteVec::from(write_context(&context));
     let view = state.placement.ok_or(Declined::Failed)?.view();
-    Ok((copy, ByteArray::from(*view.as_bytes()), owns, context))
+    Ok((copy, ByteArray::from(*view.as_bytes()), owns && is_exact, context))
 }
 
 async fn get(shared: &Shared, partition: u16, key: Vec<u8>) -> Result<MapResponse, Declined> {

@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use aether_core::{Protocol as _, PublicKey};
+use aether_core::{Protocol as _, PublicKey, SecretKey};
 use aether_task::JoinSet;
 use tokio::sync::{broadcast::error::RecvError, mpsc, oneshot};
 
 use super::{
     open_map::{MapState, Shared},
+    owner_key,
     proto::{
         Comparison, MapRequest, MapResponse, MemberStatus, Placement, Rebalancer, genesis_of,
         placement::members,
@@ -33,14 +34,21 @@ struct PartitionedMapTask {
     jobs: JoinSet<Option<Input>>,
     /// Whether the copies from earlier runs have been reopened.
     is_started: bool,
+    /// The key with which the copies sign checkpoints.
+    owner_key: Option<SecretKey>,
 }
 
 /// Runs until the task is aborted, or the control space is closed or deleted.
 pub(super) async fn run(shared: Arc<Shared>, mut hints: mpsc::Receiver<u16>) {
     let mut events = shared.control.subscribe();
     let rebalancer = Rebalancer::new(Config::default(), shared.me);
-    let mut task =
-        PartitionedMapTask { shared, rebalancer, jobs: JoinSet::new(), is_started: false };
+    let mut task = PartitionedMapTask {
+        shared,
+        rebalancer,
+        jobs: JoinSet::new(),
+        is_started: false,
+        owner_key: None,
+    };
     task.reload().await;
     loop {
         let wake = task.rebalancer.poll_timeout();
@@ -80,7 +88,22 @@ impl PartitionedMapTask {
         if !std::mem::replace(&mut self.is_started, true) {
             self.reopen_copies(&placement).await;
         }
+        if self.owner_key.is_none() {
+            self.owner_key = owner_key::read(&self.shared.control);
+            for partition in placement.partitions() {
+                self.enable_checkpoints(partition).await;
+            }
+        }
         self.handle(Input::View(Box::new(placement))).await;
+    }
+
+    async fn enable_checkpoints(&self, partition: u16) {
+        if let Some(key) = &self.owner_key
+            && let Some(copy) = self.shared.copy(partition)
+        {
+            copy.share_ownership(key.clone()).await;
+            copy.enable_checkpoints().await;
+        }
     }
 
     /// Reopens the copies stored by earlier runs.
@@ -101,6 +124,9 @@ impl PartitionedMapTask {
     }
 
     async fn handle(&mut self, input: Input) {
+        if let Input::Opened { partition } = input {
+            self.enable_checkpoints(partition).await;
+        }
         let dropped = match input {
             Input::Dropped { partition } => Some(partition),
             _ => None,

@@ -1,6 +1,7 @@
 //! Requests from handles to the driver, and its replies and events.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::{Arc, Mutex},
 };
@@ -31,6 +32,11 @@ pub(crate) enum Request {
         genesis: Genesis,
         is_map: bool,
         reply: oneshot::Sender<Result<SpaceShared, OpenError>>,
+    },
+    /// Returns those of these spaces and partitions that are open.
+    Select {
+        spaces: BTreeSet<SpaceId>,
+        reply: oneshot::Sender<Vec<SpaceShared>>,
     },
     List {
         reply: oneshot::Sender<Vec<SpaceShared>>,

@@ -350,7 +350,7 @@ impl Driver {
             // complete.
             open.wake = open.replica.poll_timeout().filter(|_| !open.is_leaving);
             open.notify_waiters();
-            if open.part.is_none() && open.replica.needs_survey() {
+            if open.replica.needs_survey() {
                 self.unsurveyed.insert(space);
             }
         }

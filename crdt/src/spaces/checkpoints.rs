@@ -21,6 +21,7 @@ use crate::{
         store::EntryStore,
         time::Wall,
     },
+    partitioned,
     replication::{
         ChangedSpaces, DriverHandle, Request, Space, SpaceSnapshot, WriteFailed,
         proto::replica::WriteError, wall,
@@ -73,6 +74,7 @@ impl Space {
     ///
     /// The store frees the disk space over time. To erase data for sure, [compact](Self::compact)
     /// the space. A private space keeps its trash, so only its compactions make checkpoints.
+    /// In the space of a partitioned map, this lets the members make them for the partitions.
     ///
     /// # Errors
     /// This node isn't an owner, a node of an [earlier release](CompactError::EarlierRelease) is
@@ -113,6 +115,9 @@ impl Space {
                 return Err(CompactError::EarlierRelease(peer));
             }
             self.enable_checkpoints().await;
+            if self.is_partitioned() {
+                partitioned::share_owner_key(self).await?;
+            }
             if self.genesis().is_private() {
                 // An empty write waits for the disk.
                 return Ok(self.edit(Vec::new()).await.map(drop)?);
@@ -146,7 +151,7 @@ impl Space {
 
     /// Lets this node make checkpoints with a key that all members have. A space of which it has
     /// nothing yet counts as new.
-    pub(super) async fn share_ownership(&self, key: SecretKey) {
+    pub(crate) async fn share_ownership(&self, key: SecretKey) {
         let shared = self.visit(|replica, now| {
             if replica.shared_key().is_none() && replica.rows().is_empty() {
                 replica.enable_checkpoints(now);
@@ -181,8 +186,10 @@ impl Space {
     }
 
     async fn sign(&self, selection: Selection) -> Result<(), WriteFailed> {
+        let dropped = selection.dropped();
         self.write(|replica, now, token| replica.checkpoint(now, token, selection)).await?;
         *self.small_survey() = None;
+        tracing::debug!(space = %self.id(), dropped, "made a checkpoint");
         Ok(())
     }
 
@@ -244,10 +251,12 @@ async fn tend(driver: Weak<DriverHandle>, unsurveyed: Arc<ChangedSpaces>) {
     loop {
         unsurveyed.wake.notified().await;
         tokio::time::sleep(PAUSE).await;
-        let due = unsurveyed.take();
+        let spaces = unsurveyed.take();
         let Some(driver) = driver.upgrade() else { return };
-        let Ok(open) = driver.request(|reply| Request::List { reply }).await else { return };
-        for opened in open.into_iter().filter(|opened| due.contains(&opened.genesis.space_id())) {
+        let Ok(due) = driver.request(|reply| Request::Select { spaces, reply }).await else {
+            return;
+        };
+        for opened in due {
             let space = Space::new(Arc::clone(&driver), opened);
             if let Err(error) = space.tend_checkpoints().await {
                 tracing::debug!(space = %space.id(), %error, "failed to make a checkpoint");

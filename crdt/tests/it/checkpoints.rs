@@ -152,9 +152,8 @@ async fn small_removals_of_large_values_are_noticed() {
         map.put(&key, &"x".repeat(100_000)).await.unwrap();
     }
     until("it is counted", async || space.footprint().await.unwrap().dead > 0).await;
-    for key in 0..60 {
-        map.remove(&key).await.unwrap();
-    }
+    let removals = (0..60).try_fold(map.batch(), |batch, key| batch.remove(&key));
+    map.write(removals.unwrap()).await.unwrap();
     until("they count", async || space.footprint().await.unwrap().live < 3 << 20).await;
 }
 

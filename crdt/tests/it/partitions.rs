@@ -349,3 +349,36 @@ async fn a_map_is_closed_opened_again_and_deleted_with_all_its_partitions() {
     .await;
     assert_eq!(anew.get(&key(1)).await.unwrap(), None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_drop_their_old_values_while_the_creator_is_away() {
+    let creator = node("aging", None).await;
+    let spaces = Spaces::open(&creator).await.unwrap();
+    let partitioning = Partitioning::new(1, 3).unwrap();
+    let ages = spaces.create_partitioned("ages", partitioning).await.unwrap();
+    let creator = Member { node: creator, spaces, ages };
+    let first = client("aging", &creator).await;
+    let second = client("aging", &creator).await;
+    first.ages.join_members().await.unwrap();
+    second.ages.join_members().await.unwrap();
+    settled(&[&first, &second]).await;
+    creator.node.shutdown().await;
+
+    let texts = first.spaces.partitioned::<String, String>("ages").await.unwrap();
+    for round in 0..80 {
+        texts.put(&key(1), &(round.to_string() + &"x".repeat(100_000))).await.unwrap();
+    }
+    let held = |member: &Member| {
+        let rows = member.node.store().keyspace("spaces").unwrap();
+        rows.prefix(&[]).map(|row| row.unwrap().1.len()).sum::<usize>()
+    };
+    until("the old values are gone", async || held(&first).max(held(&second)) < 6 << 20).await;
+
+    let late = client("aging", &first).await;
+    late.ages.join_members().await.unwrap();
+    settled(&[&first, &second, &late]).await;
+    let texts =
+        late.spaces.partitioned::<String, String>("ages").await.unwrap().reading(Level::All);
+    assert!(texts.get(&key(1)).await.unwrap().unwrap().starts_with("79x"));
+    assert!((100_000..6 << 20).contains(&held(&late)));
+}

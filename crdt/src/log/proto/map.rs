@@ -128,7 +128,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::apply::PLAINTEXT_OFFSET;
+pub(crate) use self::apply::{PLAINTEXT_OFFSET, apply_and_count};
 pub(super) use self::liveness::{LivenessContext, liveness, remove_value};
 pub use self::{
     apply::{Batch, Placed, apply, apply_to, clear, dots},

@@ -119,6 +119,8 @@ pub struct EntryStore<R> {
     size: u64,
     /// The bytes of the entries that were stored since the store was opened.
     added: u64,
+    /// The bytes of the values that those entries have replaced or removed.
+    removed: u64,
 }
 
 impl<R: Rows> EntryStore<R> {
@@ -155,6 +157,7 @@ impl<R: Rows> EntryStore<R> {
             locked: private::Locked::read(&rows)?,
             size: private::read_size(&rows)?,
             added: 0,
+            removed: 0,
             rows,
             catalog,
             checkpoints,
@@ -208,6 +211,10 @@ impl<R: Rows> EntryStore<R> {
 
     pub(crate) const fn added(&self) -> u64 {
         self.added
+    }
+
+    pub(crate) const fn removed(&self) -> u64 {
+        self.removed
     }
 
     /// Returns the proof that a feed's author forked it, if there is any.
@@ -457,7 +464,8 @@ impl<R: Rows> EntryStore<R> {
         let (id, batch) = (entry.header().id(), map::Batch::of(entry, self.last));
         let is_alone = self.at(local).feed.evidence().is_none();
         if is_alone || !has_tag_collision(&id, &self.nodes(local, id.number, id.number)?) {
-            return map::apply(&batch, &mut self.rows, &self.catalog);
+            self.removed += map::apply_and_count(&batch, &mut self.rows, &self.catalog)?;
+            return Ok(());
         }
         batch.collections().iter().try_for_each(|collection| self.make_stale(collection))
     }

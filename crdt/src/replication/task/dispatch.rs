@@ -60,6 +60,10 @@ impl Driver {
                 let _ = reply.send(self.open_space(genesis, listing));
             }
             Request::List { reply } => drop(reply.send(self.users_spaces())),
+            Request::Select { spaces, reply } => {
+                let open = spaces.iter().filter_map(|space| self.spaces.get(space));
+                let _ = reply.send(open.map(|open| open.opened.clone()).collect());
+            }
             Request::EarlierPeer { reply } => drop(reply.send(self.earlier_peer())),
             Request::Edit { space, edits, reply } => match active_space(&mut self.spaces, &space) {
                 Some(open) => {

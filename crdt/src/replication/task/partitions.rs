@@ -25,8 +25,9 @@ pub(crate) enum PartitionRequest {
     Open { genesis: Genesis, reply: oneshot::Sender<Result<SpaceShared, OpenError>> },
     /// Opens each of these spaces that is stored on this node.
     OpenStored { spaces: Vec<SpaceId>, reply: oneshot::Sender<Vec<SpaceShared>> },
-    /// Returns the highest synced entry number of each feed.
-    Context { space: SpaceId, reply: oneshot::Sender<Context> },
+    /// Returns the highest synced entry number of each feed, and whether that is exact: whether
+    /// the copy has what replaced each value that it covers and doesn't show.
+    Context { space: SpaceId, reply: oneshot::Sender<(Context, bool)> },
     /// Returns the synced rows and their digest.
     Rows { space: SpaceId, reply: oneshot::Sender<(Vec<Row>, Hash)> },
     /// Returns whether this replica has everything that `rows` describe, and whether `rows`
@@ -127,7 +128,8 @@ impl Driver {
             }
             PartitionRequest::Context { space, reply } => {
                 if let Some(open) = self.part(&space) {
-                    let _ = reply.send(open.replica.held().collect());
+                    let is_exact = !open.replica.may_lack_replacements();
+                    let _ = reply.send((open.replica.held().collect(), is_exact));
                 }
             }
             PartitionRequest::Rows { space, reply } => {

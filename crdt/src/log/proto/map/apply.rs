@@ -109,10 +109,17 @@ where
     R: Rows,
     F: Applied<R>,
 {
-    for group in batch.ops.chunk_by(|one, next| one.collection == next.collection) {
-        apply_group(batch, group, rows, feeds)?;
-    }
-    Ok(())
+    apply_and_count(batch, rows, feeds).map(drop)
+}
+
+/// Like [`apply`], and returns about how many bytes of values the entry has replaced or removed.
+pub(crate) fn apply_and_count<R: Rows, F: Applied<R>>(
+    batch: &Batch<'_>,
+    rows: &mut R,
+    feeds: &F,
+) -> Result<u64, R::Error> {
+    let groups = batch.ops.chunk_by(|one, next| one.collection == next.collection);
+    groups.map(|group| apply_group(batch, group, rows, feeds)).sum()
 }
 
 /// Deletes all rows of a collection, as the first step of a rebuild. Then call [`apply_to`] for
@@ -148,27 +155,28 @@ where
     let first = batch.ops.partition_point(|op| op.collection < *collection);
     let group = batch.ops[first..].iter().take_while(|op| op.collection == *collection);
     let group: Vec<Placed<'_>> = group.copied().collect();
-    apply_group(batch, &group, rows, feeds)
+    apply_group(batch, &group, rows, feeds).map(drop)
 }
 
 /// Applies the operations on one collection. Rows of absent dots are read while applying, and
 /// deleted once no other entry with the same feed, number and tag can arrive. This relies on the
-/// rule for twins in [`apply`].
+/// rule for twins in [`apply`]. Returns the bytes of the removed values.
 fn apply_group<R, F>(
     batch: &Batch<'_>,
     group: &[Placed<'_>],
     rows: &mut R,
     feeds: &F,
-) -> Result<(), R::Error>
+) -> Result<u64, R::Error>
 where
     R: Rows,
     F: Applied<R>,
 {
-    let Some(Placed { collection, .. }) = group.first() else { return Ok(()) };
+    let Some(Placed { collection, .. }) = group.first() else { return Ok(0) };
     let entry = &batch.entry;
     let local = feeds.local(&entry.feed).expect("an applied entry's feed is in the catalog");
     let named = rows::absent_in(collection, &entry.feed, entry.number, entry.tag());
     let mut has_absent = scan_prefix(rows, &named).next().transpose()?.is_some();
+    let mut removed_bytes = 0;
     for placed in group {
         let Ok(op) = Op::decode(placed.bytes) else { continue };
         if !op.fits(collection.kind()) {
@@ -188,12 +196,13 @@ where
         if let Some(slot) = slot.filter(|_| !dead) {
             editor.insert(slot, rows)?;
         }
+        removed_bytes += editor.removed_bytes;
         editor.write(rows)?;
     }
     if has_absent && !feeds.awaits(rows, &entry.dot(0), entry)? {
         delete_all(rows, &named)?;
     }
-    Ok(())
+    Ok(removed_bytes)
 }
 
 /// Deletes the dots that an operation references, and stores a row for each that may still arrive.

@@ -276,6 +276,8 @@ pub(super) struct KeyEditor<'a> {
     key: &'a [u8],
     key_row: KeyRow,
     is_changed: bool,
+    /// The bytes of the removed values that lie in payloads.
+    pub(super) removed_bytes: u64,
 }
 
 impl<'a> KeyEditor<'a> {
@@ -288,7 +290,7 @@ impl<'a> KeyEditor<'a> {
         let value = rows.get(&rows::key(collection, key))?;
         let key_row =
             value.map_or_else(|| KeyRow::Inline(Vec::new()), |value| KeyRow::read(&value));
-        Ok(Self { collection, key, key_row, is_changed: false })
+        Ok(Self { collection, key, key_row, is_changed: false, removed_bytes: 0 })
     }
 
     /// Returns a feed's slots: one, or two if it is forked. Costs a scan if they are spilled.
@@ -307,6 +309,9 @@ impl<'a> KeyEditor<'a> {
     /// Removes a slot, which must be present.
     pub(super) fn remove<R: Rows>(&mut self, slot: &Slot, rows: &mut R) -> Result<(), R::Error> {
         self.is_changed = true;
+        if let Source::Payload(value) = &slot.source {
+            self.removed_bytes += value.len() as u64;
+        }
         match &mut self.key_row {
             KeyRow::Inline(inline) => {
                 inline.retain(|other| other.id() != slot.id());

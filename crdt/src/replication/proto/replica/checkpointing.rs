@@ -7,6 +7,8 @@
 //! | 34, 4 | the owner's key of a shared space (32) |
 //! | 34, 5 | the last survey: live and dead bytes, entries, and its position (8 each) |
 
+use std::mem;
+
 use aether_core::{
     PublicKey, SecretKey, Time,
     wire::{Reader, WireError, Writer},
@@ -42,6 +44,8 @@ pub(super) struct Checkpointing {
     /// The bytes that were added in earlier runs since the survey, and in this run before it.
     added_earlier: u64,
     added_before: u64,
+    /// The bytes of the values that were removed in this run before the survey.
+    removed_before: u64,
     /// Whether entries have gone since the survey.
     is_outdated: bool,
 }
@@ -81,8 +85,9 @@ impl<B: Base> Replica<B> {
 
     /// Notes that the space is to have checkpoints.
     pub fn enable_checkpoints(&mut self, now: Time) {
-        self.checkpointing.is_enabled = true;
-        self.put_row(now, ENABLED, Vec::new());
+        if !mem::replace(&mut self.checkpointing.is_enabled, true) {
+            self.put_row(now, ENABLED, Vec::new());
+        }
     }
 
     /// Keeps an owner's key that all members have, to sign checkpoints with it. Any other key is
@@ -119,16 +124,17 @@ impl<B: Base> Replica<B> {
             - self.checkpointing.added_before
     }
 
-    /// Whether the space has shrunk, or grown by half, since the last survey. Entries count beside
-    /// bytes, because a small removal may end a large value.
+    /// Whether half as many bytes as the last survey found have come or were removed since then.
+    /// Entries count beside bytes, because the removed bytes of earlier runs are unknown.
     pub fn needs_survey(&self) -> bool {
-        let Checkpointing { survey, is_outdated, .. } = self.checkpointing;
+        let Checkpointing { survey, is_outdated, removed_before, .. } = self.checkpointing;
         let store = self.log.store();
         let bytes = survey.live + survey.dead;
+        let changed = self.unsurveyed_bytes().max(store.removed() - removed_before);
         let later = store.last().as_number().saturating_sub(survey.at.as_number());
-        let has_grown = self.unsurveyed_bytes() >= MIN_DEAD_BYTES.max(bytes) / 2
+        let has_changed = changed >= MIN_DEAD_BYTES.max(bytes) / 2
             || (bytes > MIN_DEAD_BYTES && later > survey.entries / 2);
-        (is_outdated || has_grown) && !store.is_dropping() && !store.checkpoints().is_unswept()
+        (is_outdated || has_changed) && !store.is_dropping() && !store.checkpoints().is_unswept()
     }
 
     /// Records what [`select`](crate::proto::checkpoint::select) has found. If a checkpoint has
@@ -150,6 +156,7 @@ impl<B: Base> Replica<B> {
         self.checkpointing.survey = survey;
         self.checkpointing.added_earlier = later * USUAL_ENTRY_BYTES;
         self.checkpointing.added_before = self.log.store().added();
+        self.checkpointing.removed_before = self.log.store().removed();
         self.checkpointing.is_outdated = false;
         let mut writer = Writer::default();
         writer.u64(survey.live).u64(survey.dead).u64(survey.entries).u64(survey.at.as_number());
@@ -170,7 +177,17 @@ impl<B: Base> Replica<B> {
             && self.older_member(now).is_none()
     }
 
-    fn checkpoint_key(&self) -> Option<&SecretKey> {
+    /// Whether a value may be missing here because a checkpoint has dropped it, while the entry that
+    /// replaced it hasn't arrived or isn't synced yet.
+    pub fn may_lack_replacements(&self) -> bool {
+        let catalog = self.log.store().catalog();
+        let is_unsynced = |(feed, seen): (&_, &u64)| {
+            self.rows().get(feed).map_or(0, |row| row.top()) < catalog.top(feed).min(*seen)
+        };
+        self.log.has_skipped() || catalog.checkpoint().seen.iter().any(is_unsynced)
+    }
+
+    pub(crate) fn checkpoint_key(&self) -> Option<&SecretKey> {
         self.signers.owner().or(self.shared_key())
     }
 

@@ -30,7 +30,7 @@ use std::{
     sync::Arc,
 };
 
-use aether_core::Hash;
+use aether_core::{Hash, Protocol as _};
 use minicbor::bytes::{ByteArray, ByteVec};
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng as _};
 

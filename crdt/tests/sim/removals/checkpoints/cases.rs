@@ -64,6 +64,26 @@ fn a_value_stays_until_the_next_has_arrived_whenever_a_kill_comes() {
 }
 
 #[test]
+fn a_replica_knows_when_it_has_skipped_a_value_and_lacks_the_next() {
+    let mut network = overwritten(Setting::Checkpointed);
+    network.devices[FRIEND].set(5, 1);
+    network.devices[FRIEND].set(6, 1);
+    network.meet(FRIEND, OWNER);
+    network.devices[OWNER].set(5, 2);
+    network.devices[OWNER].checkpoint();
+    network.connect(OWNER, SERVER);
+    let mut has_lacked = false;
+    while network.deliver(OWNER, SERVER) {
+        let server = &network.devices[SERVER];
+        if server.get(6) == [1] && server.get(5).is_empty() {
+            assert!(server.replica.may_lack_replacements());
+            has_lacked = true;
+        }
+    }
+    assert!(has_lacked && !network.devices[SERVER].replica.may_lack_replacements());
+}
+
+#[test]
 fn a_deletion_reaches_a_replica_that_never_gets_its_entry() {
     let mut network = overwritten(Setting::Checkpointed);
     network.devices[OWNER].set(8, 8);

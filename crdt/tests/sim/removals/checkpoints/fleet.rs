@@ -107,12 +107,28 @@ impl Fleet {
         }
     }
 
-    /// Returns the bytes on the last node's disk, and those that a new node would get from it.
-    fn cost(&mut self, with_join: bool) -> [usize; 2] {
+    /// Returns the size of the last node's state in memory when it runs, and after a start. The
+    /// length of its `Debug` text stands for that, since all nodes share this process.
+    fn memory(&mut self) -> [usize; 2] {
+        let number = self.nodes.len() - 1;
+        let mut running = self.nodes[number].clone();
+        let disk = std::mem::take(running.base_mut());
+        let genesis = self.genesis.clone();
+        let opened =
+            Replica::open(Config::default(), genesis, key(number).into(), [0; 32], disk, None);
+        let mut started = opened.unwrap();
+        started.base_mut().clear();
+        [running, started].map(|replica| format!("{replica:?}").len())
+    }
+
+    /// Returns the bytes on the last node's disk, those that a new node would get from it, and its
+    /// [memory](Self::memory).
+    fn cost(&mut self) -> [usize; 4] {
+        let [running, started] = self.memory();
         let disk = self.nodes.last_mut().unwrap().base_mut();
         let stored = disk.iter().map(|(row, value)| row.len() + value.len()).sum();
-        let archive = with_join.then(|| Export::begin(&self.genesis, disk.clone()).unwrap());
-        [stored, archive.into_iter().flatten().map(|Ok(bytes)| bytes.len()).sum()]
+        let archive = Export::begin(&self.genesis, disk.clone()).unwrap();
+        [stored, archive.map(|Ok(bytes)| bytes.len()).sum(), running, started]
     }
 }
 
@@ -125,17 +141,19 @@ fn a_fleet_costs_the_same_at_any_age() {
     let (size, minutes, value_len) = given.map_or((3, 100, 50_000), |of| (of[0], of[1], 100));
     let mut fleet = Fleet::new(size);
     let rounds = minutes * 6;
-    let mut peaks = [[0; 2]; 10];
+    // The first and the last tenth of the time are sampled.
+    let step = (rounds / 3000 * 2 + 1).min(13);
+    let mut peaks = [[0; 4]; 2];
     for round in 0..rounds {
         fleet.advance(value_len);
         let tenth = round * 10 / rounds;
-        let [stored, joined] = &mut peaks[tenth];
-        let [now_stored, now_joined] = fleet.cost(matches!(tenth, 0 | 9) && round % 3 == 0);
-        *stored = now_stored.max(*stored);
-        *joined = now_joined.max(*joined);
+        if matches!(tenth, 0 | 9) && round % step == 0 {
+            let costs = peaks[tenth / 9].iter_mut().zip(fleet.cost());
+            costs.for_each(|(peak, cost)| *peak = cost.max(*peak));
+        }
     }
-    println!("the most bytes stored and joined, in each tenth of the time: {peaks:?}");
-    for (young, old) in peaks[0].into_iter().zip(peaks[9]) {
+    println!("the peaks of disk, a join, memory and a start, young and old: {peaks:?}");
+    for (young, old) in peaks[0].into_iter().zip(peaks[1]) {
         assert!(old * 5 <= young * 6, "{peaks:?}");
     }
 }

@@ -28,6 +28,8 @@ pub(super) struct Awaited {
     deadline: Option<Time>,
     /// The feeds whose missing survivors may yet arrive. Any others are taken to be lies.
     incomplete: BTreeSet<FeedId>,
+    /// Whether entries were dropped before they came here, and the wait hasn't ended since.
+    has_skipped: bool,
 }
 
 /// What became of a page.
@@ -95,7 +97,7 @@ impl<B: Base> SpaceLog<B> {
             }
             members.insert(feed.author);
         }
-        self.await_seen(now);
+        self.await_seen(now, cutting.feeds.keys().any(|feed| self.store.lacks_survivors(feed)));
         self.enforce_access(members)?;
         if !self.store.stale().is_empty() {
             self.upkeep.allow_rebuild();
@@ -105,12 +107,17 @@ impl<B: Base> SpaceLog<B> {
     }
 
     /// Starts to wait for all that the owners had seen when they signed the checkpoints.
-    pub(super) fn await_seen(&mut self, now: Time) {
+    pub(super) fn await_seen(&mut self, now: Time, has_skipped: bool) {
+        self.checkpoints.has_skipped |= has_skipped;
         let seen = &self.store.catalog().checkpoint().seen;
         self.checkpoints.feeds = seen.iter().map(|(feed, number)| (*feed, *number)).collect();
         self.checkpoints.deadline = Some(now + PATIENCE);
         self.checkpoints.incomplete =
             self.store.catalog().checkpoint().cuts.keys().copied().collect();
+    }
+
+    pub(crate) const fn has_skipped(&self) -> bool {
+        self.checkpoints.has_skipped
     }
 
     /// Whether a feed's survivors are overdue, so that nothing waits for them any more.
@@ -144,6 +151,7 @@ impl<B: Base> SpaceLog<B> {
         if feeds.is_empty() && self.store.start_sweeping() {
             self.upkeep.on_discard(now);
         }
+        self.checkpoints.has_skipped &= !feeds.is_empty();
         self.checkpoints.feeds = feeds;
     }
 
