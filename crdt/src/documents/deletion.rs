@@ -5,6 +5,7 @@ use aether_store::ReadError;
 use super::{
     ChangeError, Document, DocumentError,
     names::{self, blocking},
+    renewal::Mark,
 };
 use crate::{
     log::proto::{
@@ -89,8 +90,8 @@ impl Space {
     }
 
     /// Removes what concurrent writers have listed of deleted documents, which would keep their
-    /// entries from being compacted. So goes the mark of a renewed document that is old, or whose
-    /// name was deleted.
+    /// entries from being compacted. So goes the mark of a renewed document that is old and
+    /// lacks no edits, or whose name was deleted.
     pub(crate) async fn unlist_deleted(&self) -> Result<(), WriteFailed> {
         // Compaction reads the same store next, and reports a failure to do so.
         let edits = blocking(self, |space| Ok(leftovers(space)?)).await.unwrap_or_default();
@@ -117,13 +118,14 @@ fn leftovers(space: &Space) -> Result<Vec<Edit>, ReadError> {
             edits.extend(removal(&RECORDS, &key));
         }
     }
-    for row in map::scan(&RENEWED, Keys::All, rows) {
-        let (key, alive) = row?;
-        let name = alive.last(rows, space.feeds())?.unwrap_or_default();
+    for (document, mark) in Mark::all(space)? {
+        let key = document.id();
         let long_ago = Wall::from_millis(wall().as_millis().saturating_sub(RENEWED_MILLIS));
-        let is_old = !directory::listers(rows, space.feeds(), &RENEWED, &key, long_ago)?.is_empty();
-        if is_old || names::lookup(space, &String::from_utf8_lossy(&name))?.is_empty() {
-            edits.extend(removal(&RENEWED, &key));
+        let is_old = !directory::listers(rows, space.feeds(), &RENEWED, key, long_ago)?.is_empty();
+        if (is_old && !mark.has_late_edits(space, &document)?)
+            || names::lookup(space, &mark.name)?.is_empty()
+        {
+            edits.extend(removal(&RENEWED, key));
         }
     }
     for row in map::scan(&DOCUMENTS, Keys::All, rows) {

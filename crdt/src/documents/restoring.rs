@@ -78,6 +78,20 @@ impl Space {
         record: Record,
         undone: Option<(PublicKey, Wall)>,
     ) -> Result<Outcome, ChangeError> {
+        let seen = self.mark_anew(record.clone()).await?.filter(|_| undone.is_none());
+        let outcome = self.write_again(record, undone).await?;
+        if let Some(seen) = seen.filter(|_| matches!(outcome, Outcome::Written(_) | Outcome::Same))
+        {
+            self.edit(vec![seen]).await.map_err(ChangeError::Write)?;
+        }
+        Ok(outcome)
+    }
+
+    async fn write_again(
+        &self,
+        record: Record,
+        undone: Option<(PublicKey, Wall)>,
+    ) -> Result<Outcome, ChangeError> {
         let name = record.name.clone();
         let unknown = || DocumentError::UnknownTemplate { name: name.clone() };
         let template = names::template_of(&record).ok_or_else(unknown)?;

@@ -127,12 +127,15 @@ async fn a_renewed_document_keeps_its_name_and_the_edits_of_a_node_that_was_away
     assert_eq!(space.contents().unwrap().documents, ["notes"]);
 
     space.compact(|_| {}).await.unwrap();
+    assert!(space.late_edits().await.unwrap().is_empty());
     carry(&away, &one).await;
+    assert_eq!(space.late_edits().await.unwrap(), ["notes"]);
     space.checkpoint().await.unwrap();
     let [item] = &space.trash().list(10).await.unwrap()[..] else { panic!("not one item") };
     assert_eq!(item.kind, TrashKind::Document);
     space.trash().restore(&item.id).await.unwrap();
     assert_eq!(notes(&space, "notes (restored)").content().await.unwrap(), late);
+    assert!(space.late_edits().await.unwrap().is_empty());
     assert_eq!(notes(&space, "notes").content().await.unwrap(), content);
 
     space.delete_document("notes").await.unwrap();

@@ -10,7 +10,7 @@
 //! | set `aether documents` | a document's name | |
 //! | map `aether documents v2` | hash of the name (16), document (16) | a [`Record`] |
 //! | set `aether deleted documents` | a document (16) | |
-//! | map `aether renewed documents` | a deleted document (16) that is still kept | its name |
+//! | map `aether renewed documents` | a deleted document (16) that is still kept | the number of its entries that were carried over (8), its name |
 //!
 //! Each author lists a document in the entry of its own first change. So a document stays listed as
 //! long as any of its changes counts.

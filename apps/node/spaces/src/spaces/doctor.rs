@@ -25,6 +25,7 @@ pub(super) async fn diagnose(spaces: &Spaces) -> Vec<Finding> {
         let name = space.name();
         findings.extend(check_trash(space).await.filter(|_| standing.role.is_some()));
         findings.extend(check_size(space).await);
+        findings.extend(check_renewals(space).await);
         problems.extend(standing.problems.into_iter().map(|found| (name.to_owned(), found)));
         if status.has_failed {
             let says = format!("{name}: a write to the disk failed, and nothing more is stored");
@@ -65,6 +66,17 @@ async fn check_size(space: &Space) -> Option<Finding> {
     // Automatic checkpoints pause for an owner that is away, and for a node of an earlier release.
     let is_overdue = size.dead > OVERDUE_BYTES.max(4 * size.live);
     (!size.has_checkpoints || is_overdue).then(|| info("spaces", &says, Some(&advice)))
+}
+
+async fn check_renewals(space: &Space) -> Option<Finding> {
+    let names = space.late_edits().await.ok().filter(|names| !names.is_empty())?;
+    let says = format!(
+        "{}: the renewed documents {names:?} lack edits of a node that was away",
+        space.name()
+    );
+    let advice = "restore the earlier documents, which `aether space trash` lists, and copy the \
+                  edits over";
+    Some(info("spaces", &says, Some(advice)))
 }
 
 async fn check_keeper(space: &Space) -> Option<Finding> {
