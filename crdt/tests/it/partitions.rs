@@ -369,7 +369,7 @@ async fn partitions_drop_their_old_values_while_the_creator_is_away() {
         texts.put(&key(1), &(round.to_string() + &"x".repeat(100_000))).await.unwrap();
     }
     let held = |member: &Member| {
-        let rows = member.node.store().keyspace("spaces").unwrap();
+        let rows = member.node.store().keyspace("space-payloads").unwrap();
         rows.prefix(&[]).map(|row| row.unwrap().1.len()).sum::<usize>()
     };
     until("the old values are gone", async || held(&first).max(held(&second)) < 6 << 20).await;

@@ -270,14 +270,20 @@ fn what_a_remaining_writer_has_built_on_is_kept_in_its_absence() {
 
 #[test]
 fn a_member_that_returns_does_not_keep_its_own_revoked_writes() {
-    for role in [Role::Writer, Role::Admin] {
+    for remover in [OWNER, ADMIN] {
         let mut network = family();
         network.devices[FRIEND].put(1).unwrap();
-        assert!(network.devices[OWNER].expel(FRIEND));
-        assert!(network.change(OWNER, FRIEND, Change::Grant(role)));
-        // An archive brings the removal and the grant in one input, as a pack does.
-        let both = network.devices[OWNER].replica.base_mut().clone();
-        network.devices[FRIEND].import(both);
+        assert!(network.devices[remover].expel(FRIEND));
+        network.meet(OWNER, ADMIN);
+        // The owner pushes the grant, which thus arrives before an admin's removal.
+        network.meet_and(OWNER, FRIEND, |owner| {
+            let change = Change::Grant(Role::Writer);
+            assert!(owner.handle(Input::Change {
+                token: 0,
+                member: KEYS[FRIEND].public(),
+                change
+            }));
+        });
         network.heal(&[OWNER, FRIEND]);
         assert!(!network.devices[OWNER].shows(1) && !network.devices[FRIEND].shows(1));
         network.meet_and(OWNER, FRIEND, |owner| assert!(owner.restore()));
