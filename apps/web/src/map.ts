@@ -4,6 +4,7 @@ import { live, viewOf, when, type Live } from "./live.js";
 import { openAuthors } from "./maps/authors.js";
 import { Copy } from "./maps/copy.js";
 import { WRITES } from "./maps/send.js";
+import { copyOf, snapshotsOf } from "./maps/values.js";
 import { isAt, type Outbox, type Place } from "./outbox.js";
 import type { ClientContext } from "./session.js";
 import { NodeError, type Context, type User } from "./types.js";
@@ -11,7 +12,8 @@ import { toJson, wellFormed } from "./util.js";
 
 /**
  * A map from text to JSON, sorted by key. It is eventually consistent: of concurrent writes to a
- * key, the one that reaches a node last wins. A page sees its own writes at once.
+ * key, the one that reaches a node last wins. A page sees its own writes at once. It gets
+ * copies of the values, so changing one has no effect until it is passed to `put`.
  */
 export interface SharedMap<T> extends Live<ReadonlyMap<string, T>> {
   /** Who wrote each value. A key is missing until its author is known. */
@@ -58,7 +60,7 @@ export function openMap<T>(context: ClientContext, outbox: Outbox, place: Place)
     const keys = [...all.keys()].filter((key) => all.get(key) !== undefined).sort();
     return (view = new Map(keys.map((key) => [key, all.get(key) as T])));
   };
-  const entries = async () => {
+  const loaded = async () => {
     const { isConnecting, isSilent } = context.routes;
     await when([changes, isConnecting, isSilent], () => copy.isReady || copy.refusal);
     if (copy.refusal) throw copy.refusal;
@@ -74,13 +76,14 @@ export function openMap<T>(context: ClientContext, outbox: Outbox, place: Place)
       value: json,
     });
   };
-  const get = (key?: string) =>
-    key === undefined ? current() : entries().then((all) => all.get(wellFormed(String(key))));
+  const snapshot = snapshotsOf(current);
+  const read = async (key: string) => copyOf((await loaded()).get(wellFormed(String(key))));
+  const get = (key?: string) => (key === undefined ? snapshot() : read(key));
   return {
-    ...viewOf(changes, current),
+    ...viewOf(changes, snapshot),
     get: get as SharedMap<T>["get"],
     authors: openAuthors(context, { place, copy, outbox, changes }),
-    entries,
+    entries: async () => new Map([...(await loaded())].map(([key, one]) => [key, copyOf(one)])),
     put: write,
     delete: (key) => write(key, undefined),
   };

@@ -8,6 +8,7 @@ import { isAt, mapPath, type Outbox, type Place } from "../outbox.js";
 import type { Context, NodeError, User } from "../types.js";
 import { coalesce, path, sleep, toBase64 } from "../util.js";
 import type { Copy } from "./copy.js";
+import { snapshotsOf } from "./values.js";
 
 const MAX_KEYS = 1000;
 const RETRY_MS = 1000;
@@ -31,7 +32,8 @@ export function openAuthors(context: Context, source: Source): Live<ReadonlyMap<
   let authors: Authors | undefined;
   const open = (): Authors => (authors ??= new Authors(context, source, () => notify(null)));
   const [changes, notify] = live(null, () => open().follow());
-  return viewOf(changes, () => open().current());
+  const snapshot = snapshotsOf(() => open().current());
+  return viewOf(changes, snapshot);
 }
 
 /** Hashes JSON, whatever the order of its fields. */
