@@ -47,7 +47,7 @@ export interface Client extends Spaces {
   readonly update: Update;
   /** The number of writes to maps and files that the node has not synced yet. */
   readonly unsent: Live<number>;
-  /** The writes that the node has lost, as by a restore, and that weren't safe to send again. */
+  /** The writes that a restore has lost and that weren't safe to repeat, or whose space is gone. */
   readonly lost: Live<LostWrite[]>;
   readonly blobs: Blobs;
   topic(name: string): Topic;

@@ -1,8 +1,10 @@
 // The writes that the node has not acknowledged. Any tab sends them, one tab at a time. There is
 // one outbox for maps and one for files, so that a long upload holds up no edit.
 
+import { removalOf } from "./files/store.js";
 import type { KeptStore } from "./kept/store.js";
 import { live, when, type Live } from "./live.js";
+import type { ClientContext } from "./session.js";
 import type { Context, NodeError } from "./types.js";
 import { idAt, path, timeOf, within } from "./util.js";
 
@@ -30,7 +32,7 @@ export interface Write extends Place {
 /** The answer to a batch for a map. An older node's is empty. */
 export type Receipted = { receipt: string } | undefined;
 
-export type News = [kind: "added" | "acknowledged" | "dropped", writes: Write[]];
+export type News = [kind: "added" | "acknowledged" | "dropped" | "set aside", writes: Write[]];
 
 /** What differs between the outboxes. */
 export interface Sender {
@@ -62,7 +64,7 @@ export interface Outbox {
 
 /** Opens an outbox. After a break, the outbox `first` gets a head start. */
 export async function openOutbox(
-  context: Context,
+  context: ClientContext,
   sender: Sender,
   warn: (error: Error) => void,
   first?: Outbox,
@@ -92,7 +94,8 @@ export async function openOutbox(
     const stored = new Map(await storage.list<Write>(prefix));
     // Another tab has sent these.
     apply(["dropped", known.filter(({ id }) => !stored.has(id))]);
-    await sender.send([...stored.values()], announce);
+    const left = await setAsideGone(context, sender.kept, [...stored.values()], announce);
+    await sender.send(left, announce);
   };
   let reported = "";
   const attempt = async (): Promise<boolean> => {
@@ -121,6 +124,35 @@ export async function openOutbox(
   const outbox = { writes, news, failures, nextId: idsAfter(writes, news), add, kept: sender.kept };
   void drain(context, outbox, { attempt, maxPause: sender.maxPause, first });
   return outbox;
+}
+
+/** Moves the writes whose space is gone to the kept ones, and returns the others. */
+async function setAsideGone(
+  context: ClientContext,
+  kept: KeptStore,
+  writes: Write[],
+  announce: (news: News) => void,
+): Promise<Write[]> {
+  for (const space of new Set(writes.map(({ space }) => space))) {
+    if (!(await isGone(context, space))) continue;
+    const gone = writes.filter((write) => write.space === space);
+    await kept.setAside(gone, removalOf(gone.map(({ id }) => id)));
+    announce(["set aside", gone]);
+    writes = writes.filter((write) => write.space !== space);
+  }
+  return writes;
+}
+
+/** Whether a space is deleted, or neither granted nor asked for. A closed one answers 409. */
+async function isGone(context: ClientContext, space: string): Promise<boolean> {
+  // An older node lists no spaces, and a page can't list its lost writes there.
+  const { spaces } = context.session();
+  if (!spaces || spaces[space]) return false;
+  const isAsking = () => context.missing().some((want) => want.startsWith("space"));
+  return positionOf(context, space).then(
+    () => false,
+    ({ status }: NodeError) => status === 404 || (status === 403 && !isAsking()),
+  );
 }
 
 function idsAfter(writes: Outbox["writes"], news: Outbox["news"]): Outbox["nextId"] {

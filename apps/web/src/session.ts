@@ -16,9 +16,11 @@ export interface ClientContext extends Context {
   routes: Connection;
   /** Changes with `session()`. */
   sessions: Live<unknown>;
+  /** Returns what this page has asked for and isn't granted, as `KIND:NAME`. */
+  missing(): string[];
 }
 
-type Settings = Omit<ClientContext, "routes" | "session" | "sessions">;
+type Settings = Omit<ClientContext, "routes" | "session" | "sessions" | "missing">;
 
 /**
  * Returns once all is granted: by the node, or in the stored session if the node doesn't answer.
@@ -80,7 +82,8 @@ export async function openSession(
   if (obstacle.get()) throw obstacle.get();
   await saving;
   hasStarted = true;
-  return { ...settings, routes, sessions, session: () => sessions.get() as Session };
+  const session = () => sessions.get() as Session;
+  return { ...settings, routes, sessions, session, missing: () => missingIn(session(), wants) };
 }
 
 function patienceOf(handshake: number, isFirstAttempt: boolean): number {

@@ -45,3 +45,66 @@ test("changing a value that a map gave or took doesn't change the map", async (t
   const stored = () => storage.get(`/v1/spaces/${page.space("s").id}/maps/m/bill`);
   await eventually(async () => (await stored()).paid[0] === true);
 });
+
+test("writes to a deleted space are set aside, and those to a closed one wait", async (t) => {
+  const { node, open } = await setUp(t, ["spaces"]);
+  const first = await open();
+  const ids = {};
+  for (const name of ["forgotten", "deleted", "closed", "open"]) {
+    ids[name] = (await first.createSpace(name)).id;
+  }
+  first.close();
+  for (const [name, id] of Object.entries(ids)) await first.space(id).map("m").put(name, 1);
+  await first.space(ids.deleted).files.put("file", "text", { wait: false });
+  // Creating a space makes the app forget the deleted ones, so the node refuses them differently.
+  await node.aether("space", "delete", ids.forgotten, "--yes");
+  await (await open({ storage: memoryStorage() })).createSpace("new");
+  await node.aether("space", "delete", ids.deleted, "--yes");
+  await node.aether("space", "close", ids.closed);
+
+  const page = await open();
+  const listed = ({ lost }) => lost.get().map(({ key }) => key);
+  await eventually(() => listed(page).length === 3 && page.unsent.get() === 1);
+  assert.deepEqual(listed(page).sort(), ["deleted", "file", "forgotten"]);
+  assert.match(page.errors.join(), /can't take 3 of this browser's changes/);
+  await node.aether("space", "open", ids.closed);
+  await page.flush();
+  for (const name of ["closed", "open"]) await node.aether("map", "get", ids[name], "m", name);
+  page.close();
+
+  const again = await open();
+  assert.equal(again.unsent.get(), 0);
+  await eventually(() => listed(again).length === 3);
+  const file = again.lost.get().find(({ key }) => key === "file");
+  assert.equal(await (await file.read()).text(), "text");
+  await assert.rejects(file.restore(), /space was deleted/);
+  for (const write of again.lost.get()) await write.discard();
+  assert.deepEqual(listed(again), []);
+});
+
+test("a write waits for a grant that is asked for, and returns with any other", async (t) => {
+  const { node, open } = await setUp(t, ["space:asked", "space:other"]);
+  for (const [name, isAsked] of Object.entries({ asked: true, other: false })) {
+    const page = await open({ wants: { space: "asked" } });
+    const { status } = page.space(name);
+    const offline = await open();
+    offline.close();
+    await node.aether("app", "revoke", "a", `space:${name}`);
+    await eventually(() => status.get().role === null);
+    await offline.space(name).map("m").put("k", 1);
+    // Sending this makes the page find the other tab's write.
+    const granted = page.space(isAsked ? "other" : "asked");
+    await granted.map("m").put("later", 1);
+    await eventually(() => page.errors.length > 0);
+    assert.match(page.errors[0], isAsked ? /is not granted/ : /can't take 1/);
+    assert.equal(page.lost.get().length, isAsked ? 0 : 1);
+
+    await node.aether("app", "grant", "a", `space:${name}`);
+    await eventually(() => status.get().role !== null);
+    await granted.map("m").put("later", 2);
+    await eventually(() => node.aether("map", "get", name, "m", "k"));
+    await eventually(() => !page.lost.get().length);
+    await page.flush();
+    page.close();
+  }
+});

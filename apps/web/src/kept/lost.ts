@@ -1,19 +1,21 @@
-// Tells the page of the writes that the node has lost, and that only its user can decide on.
+// Tells the page of the writes that the node has lost or can't take, for its user to decide on.
 
-import { enqueue } from "../files.js";
 import { harmless } from "../files/present.js";
 import { NAMES } from "../files/rows.js";
 import { live, type Live } from "../live.js";
 import { checkWritable } from "../map.js";
-import { WRITES } from "../maps/send.js";
 import type { Outbox } from "../outbox.js";
 import { showNotice } from "../page/notice.js";
 import type { ClientContext } from "../session.js";
 import { NodeError } from "../types.js";
+import { writeAnew } from "./replay.js";
 import { Review } from "./review.js";
 import type { KeptWrite } from "./store.js";
 
-/** A write that the node acknowledged and no longer has, and that isn't safe to repeat unasked. */
+/**
+ * A write that the node acknowledged and no longer has, and that isn't safe to repeat unasked. Or a
+ * write that couldn't be sent, because its space is gone.
+ */
 export interface LostWrite {
   /** The space's id. */
   space: string;
@@ -22,6 +24,8 @@ export interface LostWrite {
   /** The key, or the file's name. */
   key: string;
   isDeletion: boolean;
+  /** Its space was deleted or is no longer granted, so `restore` fails. */
+  isSpaceGone: boolean;
   /** Returns the value, or a file's `Blob` unless that was too large to keep. */
   read(): Promise<unknown>;
   /** Writes it anew, in place of what the key has now. Only its author can. */
@@ -29,43 +33,56 @@ export interface LostWrite {
   discard(): Promise<void>;
 }
 
+const isSpaceGone = ({ session }: ClientContext, write: KeptWrite) =>
+  Boolean(write.isUnsent && !session().spaces?.[write.space]);
+
+const GONE = "space was deleted or is no longer granted";
+
 function describe(review: Review, write: KeptWrite): LostWrite {
   const { context, outbox } = review;
   const { space, map, key, digest } = write;
-  const writeAnew = async (value: unknown) => {
+  const restore = async (value: unknown) => {
+    if (isSpaceGone(context, write))
+      throw new NodeError(404, `can't restore "${key}": its ${GONE}`);
     checkWritable(context, space, key);
-    if (write.owner !== context.session().lanes) {
+    if (!write.isUnsent && write.owner !== context.session().lanes) {
       throw new NodeError(403, `another user wrote "${key}": open their invite to restore it`);
     }
     if (digest && value === undefined) {
       throw new NodeError(410, `the browser had no room to keep "${key}": add it again`);
     }
-    if (map === NAMES) await enqueue(outbox, { space, name: key }, value as Blob | undefined);
-    else await outbox.add({ id: WRITES + outbox.nextId(), space, map, key, value });
+    await writeAnew(outbox, write, value);
   };
   return {
     space,
     map: map === NAMES ? undefined : map,
     key,
     isDeletion: !digest,
+    isSpaceGone: isSpaceGone(context, write),
     async read() {
       const content = await outbox.kept.content(write);
       return content instanceof Blob ? harmless(content) : content;
     },
-    restore: () => review.release(write, writeAnew),
+    restore: () => review.release(write, restore),
     discard: () => review.release(write),
   };
 }
 
-const summary = (all: LostWrite[]) =>
-  `no longer has ${all.length} of this browser's changes, such as "${all[0]?.key}"`;
+function summary(all: LostWrite[]): string {
+  const changes = `${all.length} of this browser's changes, such as "${all[0]?.key}"`;
+  const areAllGone = all.every((write) => write.isSpaceGone);
+  return areAllGone ? `can't take ${changes}, whose ${GONE}` : `no longer has ${changes}`;
+}
 
 function offer(all: LostWrite[], warn: (error: Error) => void): void {
   if (!all.length) return showNotice("lost");
+  const restorable = all.filter((write) => !write.isSpaceGone);
+  const Restore = () => Promise.all(restorable.map((write) => write.restore())).catch(warn);
+  const caution = restorable.length ? " Restoring them may undo later changes." : "";
   showNotice("lost", {
-    text: `The node ${summary(all)}. Restoring them may undo later changes.`,
+    text: `The node ${summary(all)}.${caution}`,
     actions: {
-      Restore: () => Promise.all(all.map((write) => write.restore())).catch(warn),
+      ...(restorable.length > 0 && { Restore }),
       Discard: () => Promise.all(all.map((write) => write.discard())).catch(warn),
       Later: () => showNotice("lost"),
     },
@@ -83,8 +100,8 @@ export function watchLosses(
   const reviews = outboxes.map((outbox) => new Review(context, outbox));
   let known = new Set<string>();
   const show = () => {
-    const ids = reviews.flatMap(({ held, outbox }) =>
-      held.get().map((write) => `${write.receipt} ${outbox.kept.rowOf(write)}`),
+    const ids = reviews.flatMap(({ held, outbox: { kept } }) =>
+      held.get().map((one) => `${one.receipt} ${kept.rowOf(one)} ${isSpaceGone(context, one)}`),
     );
     const hasNew = ids.some((id) => !known.has(id));
     if (!hasNew && ids.length === known.size) return;

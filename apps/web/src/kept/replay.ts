@@ -2,11 +2,14 @@
 // has had a later write.
 
 import { request } from "../connection.js";
+import { enqueue } from "../files.js";
 import { NAMES, lookUp } from "../files/rows.js";
 import { RECEIPT, transfer } from "../files/transfer.js";
+import { WRITES } from "../maps/send.js";
+import type { Outbox } from "../outbox.js";
 import type { ClientContext } from "../session.js";
 import { path } from "../util.js";
-import type { KeptStore, KeptWrite } from "./store.js";
+import type { KeptStore, KeptWrite, Key } from "./store.js";
 
 const REQUEST_MS = 60_000;
 const MAX_RECEIPTS = 1000;
@@ -33,6 +36,12 @@ export async function fatesOf(context: ClientContext, space: string, writes: Kep
     some.forEach((receipt, at) => fates.set(receipt, found[at]));
   }
   return fates;
+}
+
+/** Adds a kept write to the outbox, in place of what its key has now. */
+export async function writeAnew(outbox: Outbox, { space, map, key }: Key, content: unknown) {
+  if (map === NAMES) await enqueue(outbox, { space, name: key }, content as Blob | undefined);
+  else await outbox.add({ id: WRITES + outbox.nextId(), space, map, key, value: content });
 }
 
 export type Batch = [KeptWrite, ...KeptWrite[]];

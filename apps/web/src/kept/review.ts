@@ -6,7 +6,7 @@ import { INVALID, mapPath, type Outbox } from "../outbox.js";
 import type { ClientContext } from "../session.js";
 import type { NodeError } from "../types.js";
 import { coalesce, path } from "../util.js";
-import { fatesOf, inBatches, replay } from "./replay.js";
+import { fatesOf, inBatches, replay, writeAnew } from "./replay.js";
 import { digestOf, type KeptWrite } from "./store.js";
 
 /** The pauses between reviews while writes are missing, which a peer may bring. */
@@ -28,6 +28,7 @@ export class Review {
     readonly outbox: Outbox,
   ) {
     outbox.kept.sightings.subscribe(this.#run);
+    outbox.news.subscribe(() => outbox.news.get()[0] === "set aside" && this.#ask());
     context.closed.addEventListener("abort", () => clearTimeout(this.#timer));
     context.routes.online.watch((isOnline) => {
       this.#pause = MIN_PAUSE_MS;
@@ -126,17 +127,38 @@ export class Review {
     const spaces = new Set(grants.map(({ id }) => id));
     const unsent = this.#unsent();
     const isOpen = (write: KeptWrite) =>
-      write.run !== run && spaces.has(write.space) && !unsent.has(kept.rowOf(write));
+      write.run !== run &&
+      (write.isUnsent || spaces.has(write.space)) &&
+      !unsent.has(kept.rowOf(write));
     const open = (await kept.list()).filter(isOpen);
     for (const space of new Set(open.map(({ space }) => space))) {
       const writes = open.filter((write) => write.space === space);
+      const setAside = writes.filter(({ isUnsent }) => isUnsent);
+      const acknowledged = writes.filter(({ isUnsent }) => !isUnsent);
       // What fails stays open, and holds up no other space.
-      await this.#settle(space, writes).catch(() => {});
+      await this.#resume(space, setAside).catch(() => {});
+      await this.#settle(space, acknowledged).catch(() => {});
     }
     const left = open.length ? await kept.list() : [];
     this.#held[1](left.filter((write) => write.isLost && isOpen(write)));
     if (left.some(isOpen)) this.#askLater();
     return new Map(left.map((write) => [kept.rowOf(write), write]));
+  }
+
+  /** Returns writes to the outbox if their space is back, unless they may have arrived before. */
+  async #resume(space: string, writes: KeptWrite[]): Promise<void> {
+    if (!this.context.session().spaces?.[space]) return;
+    const { kept } = this.outbox;
+    const safe = writes.filter(({ isDoubtful }) => !isDoubtful);
+    const contents = await Promise.all(safe.map((write) => kept.content(write)));
+    // The page may have written the key meanwhile.
+    const unsent = this.#unsent();
+    const resume = async (write: KeptWrite, at: number) => {
+      if (write.digest && contents[at] === undefined) return;
+      if (!unsent.has(kept.rowOf(write))) await writeAnew(this.outbox, write, contents[at]);
+      await kept.forget([write]);
+    };
+    await Promise.all(safe.map(resume));
   }
 
   async #settle(space: string, writes: KeptWrite[]): Promise<void> {

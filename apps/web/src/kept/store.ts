@@ -1,9 +1,11 @@
 // The browser's last write to each key, kept after the node has acknowledged it, since a restore
-// from a backup may lose it. Each outbox has one such store, which changes only under its lock.
+// from a backup may lose it. A write whose space is gone is kept here too. Each outbox has one such
+// store, which changes only under its lock.
 
 import { blake3 } from "@noble/hashes/blake3.js";
 
 import { NAMES, isRow } from "../files/rows.js";
+import { contentOf } from "../files/store.js";
 import { toUtf8 } from "../ledger/bytes.js";
 import { live } from "../live.js";
 import type { Place, Write } from "../outbox.js";
@@ -27,6 +29,8 @@ export interface KeptWrite extends Key {
   isDoubtful?: boolean;
   /** The node lacks it, so it is never evicted. */
   isLost?: boolean;
+  /** Its space was gone before the node acknowledged it. Its `receipt` is its id in the outbox. */
+  isUnsent?: boolean;
 }
 
 /** What the node has answered to writes that were sent in a session. */
@@ -115,6 +119,20 @@ export class KeptStore {
     // If the storage is full, an older write must not stay in place of these.
     await storage.write([...entries, ...added]).catch(keepNone);
     if (this.#added >= 1 / 16) await this.#evict().catch(console.warn);
+  }
+
+  /** Keeps writes that the node can't take, whatever their size, and writes `entries` with them. */
+  async setAside(writes: Write[], entries: Entry[]): Promise<void> {
+    const { storage } = this.context;
+    const terms = { run: "", size: 0, isLost: true, isUnsent: true };
+    const added: Entry[] = [];
+    for (const { id, space, map, key, value, sent } of writes) {
+      const digest = digestOf({ space, map }, value);
+      const write = { space, map, key, digest, receipt: id, isDoubtful: Boolean(sent), ...terms };
+      const content = map === NAMES ? await storage.get(contentOf(id)) : value;
+      added.push([this.rowOf(write), write], [this.#contentRow(write), content]);
+    }
+    await storage.write([...entries, ...added]);
   }
 
   async update(writes: KeptWrite[], change: Partial<KeptWrite> = {}): Promise<void> {
