@@ -1,13 +1,15 @@
 // The one WebSocket of a page. It connects again after each break, and resumes all watches.
 
+import { Backoff } from "./backoff.js";
 import { live, when, type Stop } from "./live.js";
 import { MAX_PATIENCE_MS, detectSilence, type Silence } from "./silence.js";
 import { NodeError, type Routes, type Session, type Watcher } from "./types.js";
-import { fromBase64, sleep, toBase64, toJson, within } from "./util.js";
+import { fromBase64, toBase64, toJson, within } from "./util.js";
 
 /** The node's heartbeat comes every ten seconds. */
 const SILENCE_MS = 35_000;
-const RETRY_MS = 500;
+/** A connection that ends sooner is a short one. */
+const SHORT_MS = 500;
 /** How many short connections in a row are followed by the next without a pause. */
 const MAX_PROMPT_RETRIES = 10;
 const MAX_MESSAGE_BYTES = 6 << 20;
@@ -103,7 +105,7 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
   // A page that is kept for the back button would go on looking present.
   globalThis.addEventListener?.("pagehide", () => socket?.close());
 
-  void repeat(closed, async () => {
+  void repeat(closed, setConnecting, async () => {
     const ended = listen(at, closed, silence, receive).catch(owner.failed);
     await within(MAX_PATIENCE_MS, ended);
     if (isConnecting.get()) setConnecting(false);
@@ -117,7 +119,7 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
     }
     for (const [id, hear] of running) if (running.delete(id)) hear({ status: 0 });
     return wasOnline;
-  }).then(() => setConnecting(false));
+  });
 
   const startWatch: Start = (call, hear) => {
     silence.expectAnswer();
@@ -151,15 +153,27 @@ type Receive = (from: WebSocket, message: Message, socketAge?: number) => void;
  * Repeats an attempt, which returns whether it had connected. The next one then follows at once,
  * since the node closes the socket whenever the session changes.
  */
-async function repeat(closed: AbortSignal, attempt: () => Promise<boolean>): Promise<void> {
+async function repeat(
+  closed: AbortSignal,
+  setConnecting: (isConnecting: boolean) => void,
+  attempt: () => Promise<boolean>,
+): Promise<void> {
+  const backoff = new Backoff();
+  closed.addEventListener("abort", () => backoff.reset());
   let shortOnes = 0;
   while (!closed.aborted) {
-    const due = performance.now() + RETRY_MS;
+    const began = performance.now();
     const hadConnected = await attempt();
-    const pause = due - performance.now();
-    shortOnes = hadConnected && pause > 0 ? shortOnes + 1 : 0;
-    if (pause > 0 && (!hadConnected || shortOnes > MAX_PROMPT_RETRIES)) await sleep(pause);
+    shortOnes = hadConnected && performance.now() - began < SHORT_MS ? shortOnes + 1 : 0;
+    if (closed.aborted || (hadConnected && shortOnes <= MAX_PROMPT_RETRIES)) {
+      backoff.reset();
+    } else {
+      // Calls fail rather than wait through a pause.
+      if (hadConnected) setConnecting(false);
+      await backoff.pause();
+    }
   }
+  setConnecting(false);
 }
 
 /** Opens a socket, and passes on its messages until it breaks. */
@@ -243,10 +257,19 @@ function follow<T>(start: Start, path: string | (() => string), watcher: Watcher
   let cursor: string | undefined;
   let cursorRun: string | undefined;
   let cancel: Stop | undefined;
-  let retry: ReturnType<typeof setTimeout> | undefined;
+  const backoff = new Backoff();
   const close = (): void => {
-    clearTimeout(retry);
     cancel?.();
+    cancel = undefined;
+    backoff.reset();
+  };
+  const begin = (): void => {
+    cancel = start({ method: "GET", path: typeof path === "string" ? path : path(), cursor }, hear);
+  };
+  const retry = async (): Promise<void> => {
+    const failed = cancel;
+    await backoff.pause();
+    if (cancel && cancel === failed) begin();
   };
   const hear = (message: Message): void => {
     cursor = message.cursor ?? cursor;
@@ -254,13 +277,13 @@ function follow<T>(start: Start, path: string | (() => string), watcher: Watcher
     if (message.event) watcher.event(message.event as T);
     if (!message.status) return;
     if (message.status >= 400 && message.status < 500) watcher.failed?.(failure(message));
-    else retry = setTimeout(() => open(cursorRun), RETRY_MS);
+    else void retry();
   };
   const open = (run: string | undefined): void => {
     close();
     if (run !== cursorRun) cursor = undefined;
     cursorRun = run;
-    cancel = start({ method: "GET", path: typeof path === "string" ? path : path(), cursor }, hear);
+    begin();
   };
   return { open, close };
 }

@@ -1,6 +1,7 @@
 // The writes that the node has not acknowledged. Any tab sends them, one tab at a time. There is
 // one outbox for maps and one for files, so that a long upload holds up no edit.
 
+import { Backoff } from "./backoff.js";
 import { removalOf } from "./files/store.js";
 import type { KeptStore } from "./kept/store.js";
 import { live, when, type Live } from "./live.js";
@@ -8,7 +9,8 @@ import type { ClientContext } from "./session.js";
 import type { Context, NodeError } from "./types.js";
 import { idAt, path, timeOf, within } from "./util.js";
 
-const RETRY_MS = 1000;
+/** The longest time for which a new write waits because others have failed. */
+const NEW_WRITE_MS = 1000;
 /** How long writes wait, after a break, for the files that they may refer to. */
 const HEAD_START_MS = 5000;
 /** The statuses of a write that the node will never take. */
@@ -175,27 +177,25 @@ async function drain(context: Context, outbox: Outbox, schedule: Schedule): Prom
   const { online } = context.routes;
   const { attempt, maxPause, first } = schedule;
   let isAfterBreak = true;
-  let pause = RETRY_MS;
   let hasNew = false;
-  let wake = () => {};
+  const backoff = new Backoff(maxPause);
   online.subscribe(() => {
     isAfterBreak = true;
-    wake();
+    backoff.reset();
   });
   outbox.news.subscribe(() => (hasNew ||= outbox.news.get()[0] === "added"));
   while (!context.closed.aborted) {
     await when([online, outbox.news], () => online.get() && outbox.writes.size);
     if (isAfterBreak && first?.writes.size) await within(HEAD_START_MS, untilTried(first));
     isAfterBreak = hasNew = false;
-    if (await attempt()) {
-      pause = RETRY_MS;
+    if ((await attempt()) || isAfterBreak) {
+      backoff.reset();
       continue;
     }
     // A new session ends the pause at once, and a new write shortens it.
-    for (let left = pause; left > 0 && !isAfterBreak; left = hasNew ? 0 : left - RETRY_MS) {
-      await within(RETRY_MS, new Promise<void>((resolve) => (wake = resolve)));
-    }
-    pause = Math.min(2 * pause, maxPause);
+    const pause = backoff.pause().then(() => true);
+    let isOver = false;
+    while (!isOver) isOver = (await within(NEW_WRITE_MS, pause)) ?? hasNew;
   }
 }
 

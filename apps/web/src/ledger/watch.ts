@@ -1,11 +1,11 @@
+import { Backoff } from "../backoff.js";
 import { type Live, live } from "../live.js";
 import type { Context } from "../types.js";
 import { sleep } from "../util.js";
 import { Unproved } from "./bytes.js";
 
-/** The least time between two proofs of a watch, and the time after one that failed. */
+/** The least time between two proofs of a watch. */
 const PAUSE_MS = 200;
-const RETRY_MS = 1000;
 
 /**
  * Proves a value again after each block with transactions. An account's own events wouldn't do:
@@ -19,6 +19,7 @@ export function watchProved<T>(
   let isStale = false;
   let isProving = false;
   let isWatched = false;
+  const backoff = new Backoff();
 
   async function refresh(): Promise<void> {
     isStale = true;
@@ -32,7 +33,7 @@ export function watchProved<T>(
       } catch (error) {
         if (error instanceof Unproved) update(undefined);
         isStale = true;
-        await sleep(RETRY_MS);
+        await backoff.pause();
       }
     }
     isProving = false;
@@ -43,7 +44,10 @@ export function watchProved<T>(
     isWatched = true;
     let height: number | undefined;
     const stop = routes.watch<{ height: number; transactions: number }>(`${base}/events`, {
-      opened: refresh,
+      opened() {
+        backoff.reset();
+        void refresh();
+      },
       event(block) {
         // A node that catches up from a snapshot skips blocks, which may have had transactions.
         if (block.transactions > 0 || block.height - 1 !== height) void refresh();
@@ -52,6 +56,7 @@ export function watchProved<T>(
     });
     return () => {
       isWatched = false;
+      backoff.reset();
       stop();
     };
   });

@@ -1,17 +1,17 @@
 // Who wrote the values of a map. The node is asked only while the app watches. Each answer is stored
 // with a hash of the value that it is about, so that it is never shown for a later value.
 
+import { Backoff } from "../backoff.js";
 import { hash } from "../ledger/blake3.js";
 import { toUtf8 } from "../ledger/bytes.js";
 import { live, stopAll, viewOf, type Live, type Stop } from "../live.js";
 import { isAt, mapPath, type Outbox, type Place } from "../outbox.js";
 import type { Context, NodeError, User } from "../types.js";
-import { coalesce, path, sleep, toBase64 } from "../util.js";
+import { coalesce, path, toBase64 } from "../util.js";
 import type { Copy } from "./copy.js";
 import { snapshotsOf } from "./values.js";
 
 const MAX_KEYS = 1000;
-const RETRY_MS = 1000;
 
 interface Source {
   place: Place;
@@ -54,6 +54,7 @@ class Authors {
   readonly #bylines = new Map<string, Byline>();
   /** The keys to ask the node about. */
   readonly #stale = new Set<string>();
+  readonly #backoff = new Backoff();
   #view?: Map<string, User>;
 
   constructor(context: Context, source: Source, notify: () => void) {
@@ -144,7 +145,7 @@ class Authors {
       } catch (error) {
         if (!(error as NodeError).isTemporary) throw error;
         for (const key of keys) this.#stale.add(key);
-        if (routes.online.get()) await sleep(RETRY_MS);
+        if (routes.online.get()) await this.#backoff.pause();
       }
     }
   }

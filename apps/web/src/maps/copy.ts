@@ -1,3 +1,4 @@
+import { Backoff } from "../backoff.js";
 import { live, stopAll, type Live, type Stop } from "../live.js";
 import { mapPath, type Place } from "../outbox.js";
 import type { ClientContext } from "../session.js";
@@ -24,6 +25,7 @@ export class Copy {
   readonly #changed: () => void;
   readonly #prefix: string;
   readonly #restored: Promise<void>;
+  readonly #backoff = new Backoff();
   /** The position of the last load, and of each key's last event since. */
   #loadedAt = 0;
   #heard = new Map<string, number>();
@@ -119,8 +121,10 @@ export class Copy {
       }
     } catch (error) {
       // After a break, the watch loads again.
-      if ((error as NodeError).status < 500) return;
-      return void setTimeout(() => heard === this.#heard && this.#load(Infinity), 1000);
+      if ((error as NodeError).status < 500 || heard !== this.#heard) return;
+      await this.#backoff.pause();
+      if (heard === this.#heard) void this.#load(Infinity);
+      return;
     }
     if (heard !== this.#heard) return;
     for (const [key, value] of all) if (!heard.has(key)) this.#set(key, value);

@@ -19,7 +19,7 @@ export function mapSender(context: Context, warn: (error: Error) => void): Sende
     prefix: WRITES,
     channel: "aether",
     maxUnsent: 100_000,
-    maxPause: 1000,
+    maxPause: 5000,
     // A map that the node refuses holds up no other.
     async send(writes, announce) {
       const byMap = new Map<string, Write[]>();
