@@ -29,7 +29,7 @@ export interface Options {
   reads?: Wants;
   /** From `aether-mesh/tickets`. A ledger that was recovered is proved only with a new ticket. */
   trust?: Context["trust"];
-  /** Told of writes that the node refuses or loses. Default: the console, and a bar on the page. */
+  /** Told of writes that are refused, lost or not JSON. Default: the console, and a bar. */
   onError?(error: Error): void;
   /** Outside a page: the app's URL, or the link of an invite. */
   url?: string;

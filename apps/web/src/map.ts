@@ -4,7 +4,7 @@ import { live, viewOf, when, type Live } from "./live.js";
 import { openAuthors } from "./maps/authors.js";
 import { Copy } from "./maps/copy.js";
 import { WRITES } from "./maps/send.js";
-import { copyOf, snapshotsOf } from "./maps/values.js";
+import { copyOf, findMangled, snapshotsOf } from "./maps/values.js";
 import { isAt, type Outbox, type Place } from "./outbox.js";
 import type { ClientContext } from "./session.js";
 import { NodeError, type Context, type User } from "./types.js";
@@ -69,6 +69,12 @@ export function openMap<T>(context: ClientContext, outbox: Outbox, place: Place)
   const write = async (key: string, value: unknown) => {
     checkWritable(context, place.space, place.map);
     const json: unknown = value === undefined ? value : JSON.parse(toJson(value));
+    const mangled = findMangled(value);
+    if (mangled) {
+      const problem = `JSON can't hold ${mangled}, so "${String(key)}" in "${place.map}" was altered`;
+      const advice = "use text, finite numbers, arrays and plain objects, and files for bytes";
+      outbox.report(new TypeError(`${problem}: ${advice}`, { cause: { ...place, key, value } }));
+    }
     await outbox.add({
       ...place,
       id: WRITES + outbox.nextId(),

@@ -62,6 +62,8 @@ export interface Outbox {
   nextId(): string;
   /** Shows a write at once, and resolves when it is stored, together with `rows`. */
   add(write: Write, rows?: [string, unknown][]): Promise<void>;
+  /** Passes an error to the app's `onError`, which can't break the caller. */
+  report(error: Error): void;
 }
 
 /** Opens an outbox. After a break, the outbox `first` gets a head start. */
@@ -99,6 +101,7 @@ export async function openOutbox(
     const left = await setAsideGone(context, sender.kept, [...stored.values()], announce);
     await sender.send(left, announce);
   };
+  const report = (error: Error) => queueMicrotask(() => warn(error));
   let reported = "";
   const attempt = async (): Promise<boolean> => {
     try {
@@ -107,7 +110,7 @@ export async function openOutbox(
       return true;
     } catch (caught) {
       const error = caught as NodeError;
-      if (error.status !== 0 && error.message !== reported) queueMicrotask(() => warn(error));
+      if (error.status !== 0 && error.message !== reported) report(error);
       reported = error.message;
       setFailures(failures.get() + 1);
       return false;
@@ -123,7 +126,8 @@ export async function openOutbox(
       throw error;
     });
   };
-  const outbox = { writes, news, failures, nextId: idsAfter(writes, news), add, kept: sender.kept };
+  const nextId = idsAfter(writes, news);
+  const outbox = { writes, news, failures, nextId, add, report, kept: sender.kept };
   void drain(context, outbox, { attempt, maxPause: sender.maxPause, first });
   return outbox;
 }

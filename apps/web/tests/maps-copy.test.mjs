@@ -108,3 +108,25 @@ test("a write waits for a grant that is asked for, and returns with any other", 
     page.close();
   }
 });
+
+test("a value that JSON changes is written and reported, with the path", async (t) => {
+  const page = await (await setUp(t)).open();
+  const map = page.space("s").map("m");
+  for (const [value, report] of [
+    [new Uint8Array(1), "value (Uint8Array)"],
+    [{ a: [0, { "b c": new Set() }] }, 'value.a[1]["b c"] (Set)'],
+    [{ a: new Map() }, "value.a (Map)"],
+    [{ a: Buffer.from("x") }, "value.a (Uint8Array)"],
+    [[NaN], "value[0] (NaN)"],
+    [[undefined], "value[0] (undefined)"],
+    [{ a() {} }, "value.a (Function)"],
+    [{ a: new Date(NaN) }, "value.a (Invalid Date)"],
+    [{ a: { toJSON: () => [Infinity] } }, "value.a[0] (Infinity)"],
+    [{ a: new Date(0), b: undefined, c: null, d: Object.create(null) }],
+  ]) {
+    await map.put("k", value);
+    assert.deepEqual(await map.get("k"), JSON.parse(JSON.stringify(value)));
+    const reports = page.errors.splice(0).map((text) => text.match(/value.*\)/)[0]);
+    assert.deepEqual(reports, report ? [report] : []);
+  }
+});

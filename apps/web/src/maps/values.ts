@@ -38,3 +38,37 @@ export function snapshotsOf<T>(current: () => ReadonlyMap<string, T>): () => Map
     return snapshot;
   };
 }
+
+/** Returns the path and kind of the first part of a value that JSON loses, if there is one. */
+export function findMangled(value: unknown): string | undefined {
+  const paths = new Map<unknown, string>();
+  let found: string | undefined;
+  JSON.stringify(value, function (this: Fields, key: string, json: unknown) {
+    const parent = paths.get(this);
+    const path = parent ? parent + stepTo(key, this) : "value";
+    const kind = mangledKind(this[key], json, Array.isArray(this));
+    if (kind) found ??= `${path} (${kind})`;
+    if (isObject(json)) paths.set(json, path);
+    return found ? undefined : json;
+  });
+  return found;
+}
+
+function stepTo(key: string, parent: object): string {
+  if (Array.isArray(parent)) return `[${key}]`;
+  return /^[a-z_$][\w$]*$/i.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
+}
+
+const kindOf = (value: unknown) => Object.prototype.toString.call(value).slice(8, -1);
+const JSON_KINDS = ["Object", "Array", "String", "Number", "Boolean", "Null"];
+
+/** `json` is what the part's `toJSON` has returned, or else the part itself. */
+function mangledKind(part: unknown, json: unknown, isInArray: boolean): string | undefined {
+  // A field that is left out still reads as `undefined`, but an array gets `null`.
+  if (json === undefined) return isInArray ? "undefined" : undefined;
+  if (typeof json === "number" && !Number.isFinite(json)) return `${json}`;
+  if (part instanceof Date && json === null) return "Invalid Date";
+  // The `toJSON` of Node.js's `Buffer` doesn't give bytes either.
+  const kind = kindOf(ArrayBuffer.isView(part) ? part : json);
+  return JSON_KINDS.includes(kind) ? undefined : kind;
+}
