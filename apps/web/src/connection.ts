@@ -274,7 +274,7 @@ function follow<T>(start: Start, path: string | (() => string), watcher: Watcher
   const hear = (message: Message): void => {
     cursor = message.cursor ?? cursor;
     if (message.open) watcher.opened?.(cursor !== undefined);
-    if (message.event) watcher.event(message.event as T);
+    if (message.event) watcher.event(message.event as T, cursor);
     if (!message.status) return;
     if (message.status >= 400 && message.status < 500) watcher.failed?.(failure(message));
     else void retry();

@@ -83,7 +83,8 @@ export class NodeError extends Error {
 }
 
 export interface Watcher<T> {
-  event(event: T): void;
+  /** `cursor` is where the watch would resume after this event. */
+  event(event: T, cursor?: string): void;
   /** Called before the first event, and after each break. `isResumed` says that none was missed. */
   opened?(isResumed: boolean): void;
   /** Called if the node refuses the watch. It is tried again on the next connection. */

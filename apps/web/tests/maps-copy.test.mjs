@@ -3,7 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import WebSocket from "ws";
+
 import { memoryStorage } from "../dist/index.js";
+import { backUp, startSpace } from "./documents-support.mjs";
 import { client, eventually, publish, startNode } from "./support.mjs";
 
 /** Starts a node. Each call of `open` is a new page in one browser. */
@@ -129,4 +132,92 @@ test("a value that JSON changes is written and reported, with the path", async (
     const reports = page.errors.splice(0).map((text) => text.match(/value.*\)/)[0]);
     assert.deepEqual(reports, report ? [report] : []);
   }
+});
+
+/**
+ * Opens the map `m` in a new page, and closes that once it has stored its cursors. Returns what the
+ * page showed, and how often it asked for the map and for an author.
+ */
+async function visit(t, node, storage, { hasAuthors = true, write } = {}) {
+  const asked = { pages: 0, authors: 0 };
+  class Counting extends WebSocket {
+    send(text) {
+      const { call } = JSON.parse(text);
+      if (call?.path.includes("/maps/m?limit")) asked.pages++;
+      asked.authors += call?.body?.keys?.length ?? 0;
+      super.send(text);
+    }
+  }
+  const page = await client(t, node.url("a"), { storage, WebSocket: Counting });
+  const { id, context } = page.space("s");
+  const map = page.space("s").map("m");
+  const { status } = await context.routes.call("GET", `/v1/spaces/${id}`);
+  const end = status.entries + (write ? 1 : 0);
+  (hasAuthors ? map.authors : map).subscribe(() => {});
+  await map.entries();
+  await write?.(map);
+  await page.flush();
+  const rows = [`cursor/v1/spaces/${id}/maps/m/`, `cursor/authors/v1/spaces/${id}/maps/m/`];
+  await eventually(async () => {
+    const cursors = await Promise.all(rows.map((row) => storage.get(row)));
+    const isAtEnd = ({ run, position }) => run === context.session().run && position >= end;
+    return cursors.slice(0, hasAuthors ? 2 : 1).every(isAtEnd);
+  });
+  page.close();
+  const names = [...map.authors.get()].map(([key, { name }]) => [key, name]);
+  return { ...asked, id, values: Object.fromEntries(map.get()), names: Object.fromEntries(names) };
+}
+
+async function putAs(t, node, guest, values) {
+  const page = await client(t, await node.aether("app", "invite", "a", guest));
+  for (const [key, value] of Object.entries(values)) await page.space("s").map("m").put(key, value);
+  await page.flush();
+  page.close();
+}
+
+test("a reload fetches a map and its authors only if they may have changed", async (t) => {
+  // An open space has no list of guests, which the node would write at a time of its own.
+  const node = await startSpace(t, { access: "open" });
+  const storage = memoryStorage();
+  await putAs(t, node, "ada", { a: 1, b: 2, c: 3 });
+  const first = await visit(t, node, storage, { write: (map) => map.delete("c") });
+  assert.deepEqual([first.pages, first.values], [1, { a: 1, b: 2 }]);
+  assert.deepEqual(await visit(t, node, storage), { ...first, pages: 0, authors: 1 });
+
+  await putAs(t, node, "bob", { b: 2 });
+  assert.equal((await visit(t, node, storage, { hasAuthors: false })).pages, 1);
+  const later = await visit(t, node, storage);
+  assert.deepEqual([later.pages, later.names], [0, { a: "ada", b: "bob" }]);
+
+  // A slower tab, or one of an earlier release, overwrites a row.
+  await storage.write([[`/v1/spaces/${first.id}/maps/m/a`, 0]]);
+  assert.deepEqual((await visit(t, node, storage)).values, { a: 1, b: 2 });
+});
+
+test("a cursor doesn't hide a restore that has reached the same position", async (t) => {
+  const node = await startSpace(t);
+  const storage = memoryStorage();
+  const restore = await backUp(node);
+  for (const value of [1, 2]) {
+    await restore();
+    await node.start();
+    await node.aether("map", "put", "s", "m", "k", `${value}`);
+    assert.deepEqual((await visit(t, node, storage)).values, { k: value });
+  }
+});
+
+test("stored authors get a user's new name", async (t) => {
+  const node = await startSpace(t, { access: "open" });
+  const storage = memoryStorage();
+  for (const key of ["a", "b"]) await node.aether("map", "put", "s", "m", key, "1");
+  const write = async (map) => {
+    await eventually(() => map.authors.get().size === 2);
+    await node.aether("person", "create", "Ada");
+    await map.put("c", 1);
+  };
+  await visit(t, node, storage, { write });
+  const map = (await client(t, node.url("a"), { storage })).space("s").map("m");
+  map.authors.subscribe(() => {});
+  const names = () => [...map.authors.get().values()].map(({ name }) => name);
+  await eventually(() => assert.deepEqual(names(), ["Ada", "Ada", "Ada"]));
 });

@@ -1,5 +1,6 @@
 // Who wrote the values of a map. The node is asked only while the app watches. Each answer is stored
 // with a hash of the value that it is about, so that it is never shown for a later value.
+// The answers have their own cursor, since a page may follow a map without its authors.
 
 import { Backoff } from "../backoff.js";
 import { hash } from "../ledger/blake3.js";
@@ -9,6 +10,7 @@ import { isAt, mapPath, type Outbox, type Place } from "../outbox.js";
 import type { Context, NodeError, User } from "../types.js";
 import { coalesce, path, toBase64 } from "../util.js";
 import type { Copy } from "./copy.js";
+import { checksumOf, isSameCursor, type Cursor, type StoredCursor } from "./cursor.js";
 import { snapshotsOf } from "./values.js";
 
 const MAX_KEYS = 1000;
@@ -45,6 +47,8 @@ function digestOf(value: unknown): string {
   return toBase64(hash("aether page byline", toUtf8(JSON.stringify(value, sorted))));
 }
 
+const textOf = (byline?: Byline) => byline && JSON.stringify([byline.user, byline.digest]);
+
 class Authors {
   readonly #context: Context;
   readonly #source: Source;
@@ -54,7 +58,14 @@ class Authors {
   readonly #bylines = new Map<string, Byline>();
   /** The keys to ask the node about. */
   readonly #stale = new Set<string>();
+  /** One stale key of each user, which shows whether the user has a new name. */
+  readonly #samples = new Set<string>();
   readonly #backoff = new Backoff();
+  /** The copy's cursor when no key was last stale. */
+  #cursor?: Cursor;
+  #checksum = 0;
+  /** `following` says that each key whose author may have changed is stale. */
+  #state: "stopped" | "connected" | "following" = "stopped";
   #view?: Map<string, User>;
 
   constructor(context: Context, source: Source, notify: () => void) {
@@ -65,10 +76,25 @@ class Authors {
       this.#view = undefined;
       notify();
     };
-    this.#restored = context.storage.list<Byline>(this.#prefix).then((stored) => {
-      for (const [row, byline] of stored) this.#bylines.set(row.slice(this.#prefix.length), byline);
-      this.#changed();
-    });
+    this.#restored = this.#restore();
+  }
+
+  async #restore(): Promise<void> {
+    const { storage } = this.#context;
+    const [stored, cursor] = await Promise.all([
+      storage.list<Byline>(this.#prefix),
+      storage.get<StoredCursor>(`cursor/${this.#prefix}`),
+    ]);
+    for (const [row, byline] of stored) this.#replace(row.slice(this.#prefix.length), byline);
+    if (cursor?.checksum === this.#checksum) this.#cursor = cursor;
+    this.#changed();
+  }
+
+  #userOf(key: string, value: unknown): User | undefined {
+    const byline = this.#bylines.get(key);
+    if (!byline || (byline.value !== value && byline.digest !== digestOf(value))) return undefined;
+    byline.value = value;
+    return byline.user;
   }
 
   current(): Map<string, User> {
@@ -76,10 +102,8 @@ class Authors {
     const { place, copy, outbox } = this.#source;
     const all = new Map<string, User>();
     for (const [key, value] of copy.values) {
-      const byline = this.#bylines.get(key);
-      if (!byline || (byline.value !== value && byline.digest !== digestOf(value))) continue;
-      byline.value = value;
-      all.set(key, byline.user);
+      const author = this.#userOf(key, value);
+      if (author) all.set(key, author);
     }
     const { user } = this.#context.session();
     for (const { key, value } of [...outbox.writes.values()].filter(isAt(place))) {
@@ -96,7 +120,6 @@ class Authors {
       for (const key of keys) this.#stale.add(key);
       ask().catch(console.warn);
     };
-    const doubtAll = () => doubt([...copy.values.keys(), ...this.#bylines.keys()]);
     let news = this.#source.outbox.news.get();
     const mapChanged = () => {
       if (news !== this.#source.outbox.news.get()) this.#noteOwnWrites();
@@ -107,9 +130,14 @@ class Authors {
     return stopAll([
       changes.subscribe(mapChanged),
       copy.touched.subscribe(() => doubt(copy.touched.get())),
-      // A user may have a new name.
-      this.#context.routes.online.watch((isOnline) => isOnline && doubtAll()),
-      () => this.#stale.clear(),
+      this.#context.routes.online.watch(() => {
+        this.#state = "connected";
+        doubt([]);
+      }),
+      () => {
+        this.#state = "stopped";
+        this.#stale.clear();
+      },
     ]);
   }
 
@@ -127,37 +155,82 @@ class Authors {
     this.#note(own.map(({ key, value }) => [key, value, user]));
   }
 
+  #doubtAll(): void {
+    const keys = [...this.#source.copy.values.keys(), ...this.#bylines.keys()];
+    for (const key of keys) this.#stale.add(key);
+    this.#samples.clear();
+  }
+
+  /** Marks the keys whose authors may have changed while the page didn't follow them. */
+  #doubtMissed(): void {
+    const { copy } = this.#source;
+    this.#state = "following";
+    if (!isSameCursor(this.#cursor, copy.cursor)) return this.#doubtAll();
+    const sampled = new Set<string>();
+    for (const [key, value] of copy.values) {
+      const user = JSON.stringify(this.#userOf(key, value));
+      if (sampled.has(user)) continue;
+      this.#stale.add(key);
+      if (!user) continue;
+      sampled.add(user);
+      this.#samples.add(key);
+    }
+  }
+
   async #ask(): Promise<void> {
     const { routes, session } = this.#context;
-    const { place, copy } = this.#source;
-    const route = path`/v1/spaces/${place.space}/authors`;
     await this.#restored;
-    while (this.#stale.size && copy.isCurrent && session().user) {
+    while (this.#state !== "stopped" && this.#source.copy.isCurrent && session().user) {
+      if (this.#state === "connected") this.#doubtMissed();
+      if (!this.#stale.size) return this.#moveCursor();
       const keys = [...this.#stale].slice(0, MAX_KEYS);
-      const values = keys.map((key) => copy.values.get(key));
       for (const key of keys) this.#stale.delete(key);
       try {
-        const body = { map: place.map, keys };
-        const found = await routes.call<Record<string, User>>("POST", route, body);
-        const users = new Map(Object.entries(found));
-        this.#note(keys.map((key, at) => [key, values[at], users.get(key)]));
-        this.#changed();
+        await this.#askAbout(keys);
       } catch (error) {
-        if (!(error as NodeError).isTemporary) throw error;
         for (const key of keys) this.#stale.add(key);
+        if (!(error as NodeError).isTemporary) throw error;
         if (routes.online.get()) await this.#backoff.pause();
       }
     }
   }
 
+  async #askAbout(keys: string[]): Promise<void> {
+    const { place, copy } = this.#source;
+    const route = path`/v1/spaces/${place.space}/authors`;
+    const values = keys.map((key) => copy.values.get(key));
+    const body = { map: place.map, keys };
+    const found = await this.#context.routes.call<Record<string, User>>("POST", route, body);
+    const users = new Map(Object.entries(found));
+    const isRenamed = (key: string) =>
+      JSON.stringify(users.get(key)) !== JSON.stringify(this.#bylines.get(key)?.user);
+    if (keys.filter((key) => this.#samples.delete(key)).some(isRenamed)) this.#doubtAll();
+    this.#note(keys.map((key, at) => [key, values[at], users.get(key)]));
+    this.#changed();
+  }
+
+  #moveCursor(): void {
+    const { cursor } = this.#source.copy;
+    if (!cursor || isSameCursor(cursor, this.#cursor)) return;
+    this.#cursor = cursor;
+    const stored: StoredCursor = { ...cursor, checksum: this.#checksum };
+    this.#context.storage.write([[`cursor/${this.#prefix}`, stored]]).catch(console.warn);
+  }
+
+  #replace(key: string, byline?: Byline): void {
+    const before = textOf(this.#bylines.get(key));
+    this.#checksum ^= checksumOf(key, before) ^ checksumOf(key, textOf(byline));
+    this.#cursor = undefined;
+    if (byline) this.#bylines.set(key, byline);
+    else this.#bylines.delete(key);
+  }
+
   #note(found: [key: string, value: unknown, user: User | undefined][]): void {
     const rows: [string, unknown][] = [];
-    const text = (byline?: Byline) => JSON.stringify([byline?.user, byline?.digest]);
     for (const [key, value, user] of found) {
       const byline = user && value !== undefined ? { user, digest: digestOf(value) } : undefined;
-      if (text(byline) === text(this.#bylines.get(key))) continue;
-      if (byline) this.#bylines.set(key, { ...byline, value });
-      else this.#bylines.delete(key);
+      if (textOf(byline) === textOf(this.#bylines.get(key))) continue;
+      this.#replace(key, byline && { ...byline, value });
       rows.push([this.#prefix + key, byline]);
     }
     if (rows.length) this.#context.storage.write(rows).catch(console.warn);

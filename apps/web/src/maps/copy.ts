@@ -5,6 +5,7 @@ import type { ClientContext } from "../session.js";
 import { MAX_PATIENCE_MS } from "../silence.js";
 import type { NodeError } from "../types.js";
 import { path } from "../util.js";
+import { checksumOf, isSameCursor, type Cursor, type StoredCursor } from "./cursor.js";
 
 interface Change {
   event: string;
@@ -13,12 +14,18 @@ interface Change {
   position?: number;
 }
 
-/** What the node has said of a map. It is stored, to be shown while offline. */
+/**
+ * What the node has said of a map. It is stored, to be shown while offline, and isn't fetched again
+ * while the space's log ends at its cursor. An older cursor is of no use: the node tells neither of
+ * revoked writes behind it, nor when a watch has caught up.
+ */
 export class Copy {
   readonly values = new Map<string, unknown>();
   /** The keys that the node has last spoken of, also if their values are as before. */
   readonly touched: Live<string[]>;
   refusal?: NodeError;
+  /** The position at which the node had these values, if that is known. */
+  cursor?: Cursor;
   readonly #touch: (keys: string[]) => void;
   readonly #context: ClientContext;
   readonly #place: Place;
@@ -29,6 +36,9 @@ export class Copy {
   /** The position of the last load, and of each key's last event since. */
   #loadedAt = 0;
   #heard = new Map<string, number>();
+  /** How far the watch has come. A resumed watch has no run, since it may have missed a rebuild. */
+  #watch: { run?: string; position: number } = { position: 0 };
+  #checksum = 0;
   #unsaved = new Map<string, unknown>();
   #isRestored = false;
   #isLoaded = false;
@@ -58,14 +68,16 @@ export class Copy {
 
   async #restore(): Promise<void> {
     const { storage } = this.#context;
-    const [stored, wasLoaded] = await Promise.all([
+    const [stored, wasLoaded, cursor] = await Promise.all([
       storage.list(this.#prefix),
       storage.get<true>(`loaded${this.#prefix}`),
+      storage.get<StoredCursor>(`cursor${this.#prefix}`),
     ]);
     for (const [row, value] of stored) {
       const key = row.slice(this.#prefix.length);
-      if (!this.#heard.has(key)) this.values.set(key, value);
+      if (!this.#heard.has(key)) this.#replace(key, value);
     }
+    if (cursor?.checksum === this.#checksum) this.cursor = cursor;
     this.#isKnown = wasLoaded ?? stored.length > 0;
     this.#isRestored = true;
     this.#changed();
@@ -77,7 +89,7 @@ export class Copy {
   }
 
   follow(): Stop {
-    const { routes } = this.#context;
+    const { routes, session } = this.#context;
     const { space, map } = this.#place;
     this.#isLoaded = false;
     this.refusal = undefined;
@@ -85,13 +97,18 @@ export class Copy {
     const stopWatch = routes.watch<Change>(path`/v1/spaces/${space}/events/${map}`, {
       opened: (isResumed) => {
         this.#isLoaded &&= isResumed;
+        this.#watch.run = isResumed ? undefined : session().run;
         this.refusal = undefined;
       },
-      event: ({ event, key, value, position = Infinity }) => {
+      event: ({ event, key, value, position = Infinity }, cursor) => {
+        this.#watch.position = Number(cursor);
         if (key !== undefined) {
           this.#heard.set(key, position);
           this.#set(key, value);
+          this.#moveCursor();
           this.#touch([key]);
+        } else if (event === "begun" && this.#watch.run) {
+          void this.#load(position, { run: this.#watch.run, position });
         } else if (event === "rebuilt" || !this.#isLoaded) {
           void this.#load(position);
         }
@@ -104,13 +121,19 @@ export class Copy {
     return stopAll([stopOnline, stopWatch]);
   }
 
-  /** Reads all pages. A key that has an event meanwhile is left to its events. */
-  async #load(position: number): Promise<void> {
+  /**
+   * Reads all pages, unless the copy is at the `end` of the log. A key that has an event meanwhile
+   * is left to its events.
+   */
+  async #load(position: number, end?: Cursor): Promise<void> {
     type Page = { entries: { key: string; value: unknown }[]; next: string | null };
     const heard = (this.#heard = new Map());
     this.#loadedAt = position;
     this.#isLoaded = false;
     await this.#restored;
+    if (heard !== this.#heard) return;
+    if (isSameCursor(this.cursor, end)) return this.#loaded([]);
+    this.#moveCursor();
     const all = new Map<string, unknown>([...this.values.keys()].map((key) => [key, undefined]));
     try {
       for (let query = "?limit=1000"; query;) {
@@ -128,18 +151,41 @@ export class Copy {
     }
     if (heard !== this.#heard) return;
     for (const [key, value] of all) if (!heard.has(key)) this.#set(key, value);
+    this.#loaded([...all.keys()]);
+  }
+
+  #loaded(keys: string[]): void {
     if (!this.#isKnown) this.#store(`loaded${this.#prefix}`, true);
     this.#isLoaded = this.#isKnown = true;
-    this.#touch([...all.keys()]);
+    this.#moveCursor();
+    this.#touch(keys);
     this.#changed();
+  }
+
+  /** Moves the cursor to where the watch is, or removes it while the values may be others. */
+  #moveCursor(): void {
+    const { run, position } = this.#watch;
+    const cursor = this.#isLoaded && run ? { run, position } : undefined;
+    if (cursor === this.cursor || isSameCursor(cursor, this.cursor)) return;
+    this.cursor = cursor;
+    this.#store(`cursor${this.#prefix}`, cursor && { ...cursor, checksum: this.#checksum });
   }
 
   /** Changes a key. A burst of changes is shown and stored together. */
   #set(key: string, value: unknown): void {
-    if (JSON.stringify(value) === JSON.stringify(this.values.get(key))) return;
+    if (this.#replace(key, value)) this.#store(this.#prefix + key, value);
+  }
+
+  /** Changes a key in memory, and returns whether its value was another. */
+  #replace(key: string, value: unknown): boolean {
+    const before = JSON.stringify(this.values.get(key));
+    const after = JSON.stringify(value);
+    if (before === after) return false;
     if (value === undefined) this.values.delete(key);
     else this.values.set(key, value);
-    this.#store(this.#prefix + key, value);
+    this.#checksum ^= checksumOf(key, before) ^ checksumOf(key, after);
+    this.cursor = undefined;
+    return true;
   }
 
   #store(row: string, value: unknown): void {
