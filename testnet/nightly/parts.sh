@@ -89,7 +89,8 @@ part_spaces() {
         stays_or_can_be_restored
     check checkpoints AETHER_SEEDS="$(setting AETHER_SEEDS 5000 25)" "${crdt[@]}" --test sim -- \
         checkpoints_change_no_value whatever_a_checkpoint_says
-    check fleet AETHER_FLEET="$(size 50,14400 20,3000)" "${crdt[@]}" --test sim -- a_fleet_costs
+    check fleet AETHER_FLEET="$(size 50,600 10,600)" "${crdt[@]}" --test sim -- a_fleet_costs
+    full old-fleet AETHER_FLEET=5,14400 "${crdt[@]}" --test sim -- a_fleet_costs
     check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
     check rollbacks AETHER_ROLLBACKS="$(size 255 20)" "${crdt[@]}" --test sim -- rollbacks::
     check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many

@@ -32,8 +32,8 @@ pub(crate) struct AddressBook {
 }
 
 impl AddressBook {
-    /// Loads the entries no older than `max_age` and the latest few, skipping unreadable ones. With
-    /// an age of zero, it loads none.
+    /// Loads the entries no older than `max_age` and the latest few, skipping unreadable ones, and
+    /// deletes the others. With an age of zero, it loads and deletes none.
     pub(crate) fn open(
         store: Store,
         max_age: Duration,
@@ -51,11 +51,16 @@ impl AddressBook {
             }
         }
         let mut address_book = Self { store, keyspace, known };
-        let remembered = BTreeSet::from_iter(address_book.remembered(max_age));
+        let remembered: BTreeSet<_> =
+            address_book.remembered(max_age).into_iter().take(MAX_PEERS).collect();
+        let mut batch = Batch::new();
+        for peer in address_book.known.keys().filter(|peer| !remembered.contains(peer)) {
+            batch.remove(&address_book.keyspace, peer.to_bytes());
+        }
         address_book.known.retain(|peer, _| remembered.contains(peer));
-        // Evicted entries remain on disk if the store's queue was full.
-        while address_book.known.len() > MAX_PEERS {
-            address_book.evict_oldest();
+        if !batch.is_empty() {
+            // If this fails, the next start tries again.
+            let _ = address_book.store.try_commit(batch, Durability::Buffered);
         }
         Ok(address_book)
     }
@@ -179,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_on_disk_the_oldest_are_left_out() {
+    fn of_too_many_on_disk_the_oldest_are_deleted() {
         let store = Store::temporary(Options::default()).unwrap();
         let keyspace = store.keyspace("book").unwrap();
         let mut batch = Batch::new();
@@ -192,6 +197,8 @@ mod tests {
         let address_book = AddressBook::open(store, MAX_AGE).unwrap();
         let oldest = address_book.known.values().map(|(_, at)| now - at).max();
         assert_eq!((address_book.known.len(), oldest), (MAX_PEERS, Some(MAX_PEERS as u64 - 1)));
+        address_book.store.commit(Batch::new(), Durability::Buffered).wait().unwrap();
+        assert_eq!(keyspace.prefix(b"").count(), MAX_PEERS);
     }
 
     #[test]

@@ -250,7 +250,7 @@ impl Part {
             let Position { created, sequence, .. } = page.from;
             self.actions.push_back(Action::Remember(Mark { created, sequence, watermark }));
         }
-        self.follower.reached.extend(reached);
+        self.follower.note_reached(reached);
         if step.progress.counts.counted > self.progress.counts.counted {
             self.active = now.running;
         }

@@ -72,7 +72,7 @@ pub(super) struct Follower {
     /// The chain as it was last seen.
     pub(super) chain: Vec<Stage>,
     /// The time of the last result on each subject.
-    pub(super) reached: BTreeMap<String, i64>,
+    reached: BTreeMap<String, i64>,
     /// For each part of the chain's first windows: its count of events, and since when it has it.
     activity: BTreeMap<usize, (u64, i64)>,
 }
@@ -105,6 +105,13 @@ impl Follower {
         let (certain, likely) =
             bounds.reduce(|all, one| (all.0.min(one.0), all.1.min(one.1))).unwrap_or_default();
         Reach { certain, likely }
+    }
+
+    /// Notes the times that subjects have reached. Only the nearest stage's own are of use.
+    pub(super) fn note_reached(&mut self, mut reached: BTreeMap<String, i64>) {
+        let Some(Stage { pipeline, parts }) = self.chain.first() else { return };
+        let subjects = (0..parts.len()).map(|at| pipeline.subject(Output::Results, at));
+        self.reached.extend(subjects.filter_map(|subject| reached.remove_entry(&subject)));
     }
 
     /// For each part of the nearest stage, returns the earliest time of an unpublished result.

@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::Write as _,
+    io::{self, Seek as _, Write as _},
     path::Path,
 };
 
@@ -23,7 +23,7 @@ use serde::Serialize;
 
 use super::cli::Api;
 
-/// The file in the data folder that lists the id, role and expiry of each issued token.
+/// The file in the data folder that lists the id, role and expiry of each token until it expires.
 const ISSUED: &str = "api-tokens";
 
 pub(crate) async fn api(common: &Common, command: Api) -> anyhow::Result<()> {
@@ -55,9 +55,7 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     let token = made.to_text();
     let id = peer_id(&made.id()).to_string();
     let expires = made.grant().expires;
-    let list = File::options().append(true).create(true).open(data.join(ISSUED));
-    let line = format!("{id} {role} {expires}\n");
-    if let Err(error) = list.and_then(|mut list| list.write_all(line.as_bytes())) {
+    if let Err(error) = record(&data.join(ISSUED), &format!("{id} {role} {expires}\n")) {
         output::note(&format!(
             "failed to record the token's id in {}: {error}",
             data.join(ISSUED).display()
@@ -78,16 +76,34 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     Ok(())
 }
 
+/// Returns the id, role and expiry in a line of the list, unless the token has expired.
+fn unexpired(line: &str) -> Option<[&str; 3]> {
+    let (id, rest) = line.split_once(' ')?;
+    let (role, expires) = rest.split_once(' ')?;
+    // Times sort like their texts.
+    (*expires >= *wall_now().to_string()).then_some([id, role, expires])
+}
+
+/// Adds a line to the list, and drops those of expired tokens.
+fn record(path: &Path, line: &str) -> io::Result<()> {
+    let mut file =
+        File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+    // Other commands may issue tokens at the same time.
+    file.lock()?;
+    let issued = io::read_to_string(&file)?;
+    let kept = issued.split_inclusive('\n').filter(|line| unexpired(line).is_some());
+    let list = kept.collect::<String>() + line;
+    file.rewind()?;
+    file.write_all(list.as_bytes())?;
+    file.set_len(list.len() as u64)
+}
+
 /// Lists the recorded tokens that are neither revoked nor expired.
 pub fn stored_access(data: &Path) -> anyhow::Result<Vec<StoredAccess>> {
     let tokens = ApiTokens::open(data, key(data)?.public(), wall_now())?;
     let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();
-    let valid = issued.lines().filter_map(|line| {
-        let (id, rest) = line.split_once(' ')?;
-        let (role, expires) = rest.split_once(' ')?;
-        // Times sort like their texts.
-        let is_valid = *expires >= *wall_now().to_string()
-            && !tokens.is_revoked(&super::commands::key_of(id).ok()?);
+    let valid = issued.lines().filter_map(unexpired).filter_map(|[id, role, expires]| {
+        let is_valid = !tokens.is_revoked(&super::commands::key_of(id).ok()?);
         is_valid.then(|| StoredAccess {
             kind: "token",
             what: format!("for the API as {role}, until {expires}"),
@@ -170,5 +186,24 @@ async fn send_revocation(
         // The node died and left a stale API file behind.
         Err(ClientError::Unreachable { .. }) if remote.api.is_none() => Ok(false),
         result => node.explain(result).map(|()| true),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_mesh::access::Wall;
+
+    use super::*;
+
+    #[test]
+    fn a_new_token_replaces_the_expired_ones_in_the_list() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(ISSUED);
+        let line = |id: &str, expires: Wall| format!("{id} admin {expires}\n");
+        let later = wall_now() + std::time::Duration::from_secs(3600);
+        for (id, expires) in [("old", Wall::from_secs(1)), ("one", later), ("two", later)] {
+            record(&path, &line(id, expires)).unwrap();
+        }
+        assert_eq!(fs::read_to_string(path).unwrap(), line("one", later) + &line("two", later));
     }
 }

@@ -43,14 +43,30 @@ impl Pin {
         pinned.map_err(|error| Problem::new(StatusCode::INSUFFICIENT_STORAGE, error_chain(&error)))
     }
 
-    /// Removes these pins but some. One that stays only takes room until the next call.
+    /// Removes these pins but some, and deletes the files of those releases. A pin that stays only
+    /// takes room until the next call.
     pub(super) async fn release(self, blobs: &Blobs, app: &str, except: &[BlobId]) {
         for id in self.list(blobs, app).into_iter().filter(|id| !except.contains(id)) {
-            if let Err(error) = blobs.unpin(id, &self.name(app)).await {
-                tracing::warn!(%error, %id, app, "failed to unpin a blob");
+            match (blobs.unpin(id, &self.name(app)).await, self) {
+                (Err(error), _) => tracing::warn!(%error, %id, app, "failed to unpin a blob"),
+                // Spaces may still refer to what pages have added.
+                (Ok(_), Self::Uploaded) => {}
+                (Ok(_), Self::Served | Self::Published) => delete_release(blobs, id).await,
             }
         }
     }
+}
+
+async fn delete_release(blobs: &Blobs, files: BlobId) {
+    let store = blobs.store().clone();
+    let delete = move || {
+        let list = store.collection(&files).unwrap_or_default();
+        for id in list.iter().map(|(_, file)| file.id).chain([files]) {
+            // What is pinned or being read stays, until its room is needed.
+            let _ = store.remove(&id);
+        }
+    };
+    let _ = aether_task::spawn_blocking(delete).await;
 }
 
 /// Fetches the files of an app, each verified by its hash.
