@@ -21,7 +21,7 @@ test("one link brings each release, also through a follower, and no grant", asyn
 
   await publish(ada, "a", ["topic:news"], { "index.html": "two" });
   assert.equal(await ada.aether("app", "link", "a"), link);
-  await untilServed(bob, "two");
+  await eventually(async () => (await bob.json("app", "show", "a")).requests.length > 0);
   const { grants, requests } = await bob.json("app", "show", "a");
   assert.deepEqual(
     [grants, requests].map(([{ name }]) => name),
@@ -29,6 +29,14 @@ test("one link brings each release, also through a follower, and no grant", asyn
   );
   assert.equal(grants.length, 1);
   assert.deepEqual((await bob.json("app", "deny", "a", "topic:news")).requests, []);
+
+  // The release waits for its grant, and doesn't go back when that is revoked.
+  await bob.kill();
+  await bob.start();
+  assert.equal(await shown(bob), "one");
+  await bob.aether("app", "grant", "a", "topic:news");
+  await bob.aether("app", "revoke", "a", "topic:news");
+  assert.equal(await shown(bob), "two");
 
   await ada.kill();
   await carol.start();
@@ -48,4 +56,16 @@ test("a node of another mesh is told both names", async (t) => {
   const inMesh = (name) => startNode(t, { flags: ["--mesh", name] });
   const [ada, bob] = await Promise.all([inMesh("hers"), inMesh("his")]);
   await assert.rejects(bob.aether("app", "open", await publish(ada, "a")), /"hers".*"his"/);
+});
+
+test("the files of a release go once eight later ones have come", async (t) => {
+  const ada = await startNode(t);
+  const counts = [];
+  for (let release = 0; release < 10; release++) {
+    await publish(ada, "a", [], { "index.html": `${release}`, "same.txt": "same" });
+    counts.push((await ada.json("blob", "list")).blobs.length);
+  }
+  assert.equal(counts[9], counts[7]);
+  const same = await fetch(`${ada.api}/same.txt`, { headers: { "aether-app": "a" } });
+  assert.equal(await same.text(), "same");
 });

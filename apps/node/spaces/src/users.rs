@@ -18,7 +18,7 @@ pub enum Caller {
     Client,
     /// A page of the node's own user.
     Page,
-    /// A page of the guest with this name.
+    /// A page of the guest with this key.
     Guest(String),
 }
 
@@ -53,9 +53,26 @@ pub fn own_user(node: PeerId, person: Option<(PeerId, String)>) -> SpaceUser {
     SpaceUser { id: id.to_string(), name, node, is_guest: false, _non_exhaustive: () }
 }
 
-pub fn guest_user(node: PeerId, name: &str) -> SpaceUser {
-    let id = format!("{node}/{name}");
-    SpaceUser { id, name: name.to_owned(), node, is_guest: true, _non_exhaustive: () }
+/// Describes a guest, given the key by which its node knows it.
+pub fn guest_user(node: PeerId, guest: &str) -> SpaceUser {
+    let name = guest_name(guest).to_owned();
+    SpaceUser { id: format!("{node}/{guest}"), name, node, is_guest: true, _non_exhaustive: () }
+}
+
+/// Returns the key of a further guest with this name.
+pub fn namesake(name: &str, random: u32) -> String {
+    format!("{name} #{random:08x}")
+}
+
+/// Returns the name in a guest's key.
+pub fn guest_name(guest: &str) -> &str {
+    let is_random = |end: &str| end.len() == 8 && end.bytes().all(|byte| byte.is_ascii_hexdigit());
+    guest.rsplit_once(" #").filter(|(_, end)| is_random(end)).map_or(guest, |(name, _)| name)
+}
+
+/// Returns the key in the id of one of a node's guests.
+pub fn guest_in(id: &str, node: PeerId) -> Option<&str> {
+    id.strip_prefix(&format!("{node}/"))
 }
 
 /// Names the users of a space, and looks each node up once.

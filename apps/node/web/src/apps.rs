@@ -14,6 +14,7 @@ pub mod folder;
 mod following;
 pub mod grants;
 mod guests;
+mod hints;
 pub mod link;
 mod listener;
 mod origin;

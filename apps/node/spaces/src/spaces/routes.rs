@@ -53,7 +53,8 @@ use crate::users::Caller;
 const TAG: Tag = Tag::of_resources("spaces", "Spaces, and the maps in them.");
 
 /// The maps in which the library keeps its records, each with the command that changes them.
-const RESERVED: [(&str, &str); 7] = [
+const RESERVED: [(&str, &str); 8] = [
+    ("aether apps", "aether app"),
     ("aether authors", "aether person"),
     ("aether people", "aether person"),
     ("aether bylines", "aether app"),

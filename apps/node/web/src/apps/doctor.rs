@@ -36,6 +36,12 @@ pub(super) fn diagnose(apps: &Apps, urls: &Urls, node: &Node) -> Vec<Finding> {
                 Some(why),
             ));
         }
+        if let Some(target) = app.awaited_grants().find(|target| !app.denied.contains(target)) {
+            let says = format!("{name}: its new release waits, because it asks for {target}");
+            let target = quote(&target.to_string());
+            let advice = format!("to allow that, run `aether app grant {name} {target}`");
+            findings.push(info("app", &says, Some(&advice)));
+        }
         let mut asked = app.wants.keys().filter(|target| !app.denied.contains(target));
         if let Some(target) = asked.find(|target| app.current_grant(target).is_none()) {
             let says = format!("{name}: its pages ask for {target}, which is not granted");

@@ -1,5 +1,5 @@
-//! Which of a node's users may do what in an app. A user is a guest's name, or `None` for the
-//! node's own.
+//! Which of a node's users may do what in an app. A user is a guest's key, or `None` for the
+//! node's own. The first guest with a name has that as its key, and others get a random ending.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,18 @@ use aether_node_api::{
     apps::{AppGrant, AppResource},
     problem::Problem,
 };
-use aether_node_spaces::rosters::MAX_GUEST;
+use aether_node_spaces::{
+    rosters::MAX_GUEST,
+    users::{guest_name, namesake},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{grants, invalid, random_id, registry::Record};
 
 const TOKEN: Domain = Domain::new("aether 2026-12 app invite v1");
 pub(super) const MAX_INVITES: usize = 1000;
+/// The most spaces that an app's pages create or join.
+pub(super) const MAX_SPACES: usize = 256;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Invite {
@@ -81,6 +86,24 @@ impl Record {
             .map(|(name, _)| name.clone())
     }
 
+    /// Returns the key for a new guest. A guest whose invite has ended may still have spaces.
+    pub(super) fn new_guest(&self, name: String) -> Result<String, Problem> {
+        let has_rights = |space: &AppSpace| space.right_of(Some(&name)).is_some();
+        if !self.invites.contains_key(&name) && !self.spaces.values().any(has_rights) {
+            return Ok(name);
+        }
+        let random = u32::from_str_radix(&random_id()?[..8], 16).expect("an id is hexadecimal");
+        Ok(namesake(&name, random))
+    }
+
+    /// Ends the invites of all guests with a name, or of the guest with this key. Returns whether
+    /// there were any.
+    pub(super) fn uninvite(&mut self, name: &str) -> bool {
+        let before = self.invites.len();
+        self.invites.retain(|guest, _| guest != name && guest_name(guest) != name);
+        self.invites.len() < before
+    }
+
     /// Invites a guest. One who has a valid invite keeps the token, on the new terms.
     pub(super) fn invite(
         &mut self,
@@ -110,6 +133,10 @@ impl Record {
         if self.grants.iter().any(|grant| grant.id == space) {
             self.invites.remove(name);
         }
+    }
+
+    pub(super) fn may_have_spaces(&self) -> bool {
+        grants::check(&self.grants, AppResource::Spaces, "", false).is_ok()
     }
 
     fn may_write(&self, user: Option<&str>) -> bool {

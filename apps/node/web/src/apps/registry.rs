@@ -43,6 +43,9 @@ pub(super) struct Record {
     /// The ids of the files of its last releases, the current one first.
     #[serde(default)]
     pub(super) releases: Vec<String>,
+    /// The release that is served while later ones wait for new grants.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) accepted: Option<Accepted>,
     /// What its link leads to.
     pub(super) series: Option<Series>,
     pub(super) project: Option<String>,
@@ -67,7 +70,41 @@ pub(super) struct Record {
     pub(super) visitor_wants: BTreeMap<Target, bool>,
 }
 
+/// A release whose requests the user has answered.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Accepted {
+    files: String,
+    offers: BTreeMap<Target, Offer>,
+}
+
 impl Record {
+    /// Returns the release that is served, unless it still waits for an answer to a request.
+    pub(super) fn accepted_release(&self) -> Option<Accepted> {
+        let is_answered =
+            |target| self.current_grant(target).is_some() || self.denied.contains(target);
+        self.accepted.clone().or_else(|| {
+            let files = self.releases.first().filter(|_| self.offers.keys().all(is_answered))?;
+            Some(Accepted { files: files.clone(), offers: self.offers.clone() })
+        })
+    }
+
+    /// Returns what the latest release needs and lacks, beyond what the served one asks for.
+    pub(super) fn awaited_grants(&self) -> impl Iterator<Item = &Target> {
+        let is_new = |target, offer: &Offer| {
+            let accepted = self.accepted.as_ref();
+            accepted.is_some_and(|old| old.offers.get(target).is_none_or(|old| old.id != offer.id))
+        };
+        let new = self.offers.iter().filter(move |(target, offer)| is_new(*target, offer));
+        new.map(|(target, _)| target).filter(|target| self.current_grant(target).is_none())
+    }
+
+    /// Returns the releases whose files pages can load, the served one first.
+    pub(super) fn served_releases(&self) -> Vec<String> {
+        let Some(Accepted { files, .. }) = &self.accepted else { return self.releases.clone() };
+        let older = self.releases.iter().skip_while(|other| *other != files).skip(1);
+        [files].into_iter().chain(older).cloned().collect()
+    }
+
     /// Returns the grant of a target, unless the app's ticket brings another thing of that name.
     pub(super) fn current_grant(&self, target: &Target) -> Option<&AppGrant> {
         let grant = self.grants.iter().find(|grant| Target::of(grant) == *target)?;
@@ -76,7 +113,8 @@ impl Record {
 
     /// Returns what the developer is served, or else what visitors are: no draft of a released app.
     pub(super) fn source_for(&self, is_developer: bool) -> AppSource {
-        let release = self.releases.first().filter(|_| !is_developer);
+        let accepted = self.accepted.as_ref().map(|accepted| &accepted.files);
+        let release = accepted.or_else(|| self.releases.first().filter(|_| !is_developer));
         release.cloned().map_or_else(|| self.source.clone(), AppSource::Files)
     }
 
@@ -138,6 +176,7 @@ impl Apps {
             instance: random_id()?,
             source: source.clone(),
             releases: Vec::new(),
+            accepted: None,
             series: None,
             project: None,
             grants: Vec::new(),
@@ -251,6 +290,9 @@ impl Registry {
         let path = Arc::clone(&self.file).lock_owned().await;
         let mut apps = self.read(Apps::clone);
         let result = change(&mut apps)?;
+        for app in apps.served.values_mut().filter(|app| app.awaited_grants().next().is_none()) {
+            app.accepted = None;
+        }
         let current = self.apps.clone();
         // The thread goes on if the client leaves, so the file and the memory stay equal.
         let saved = aether_task::spawn_blocking(move || {

@@ -49,12 +49,21 @@ impl AppHost {
         if let Some(files) = files {
             Pin::Served.keep(&blobs, name, files).await?;
         }
-        let changed =
-            self.registry.change(|apps| complete(apps.serve(name, publisher, source)?)).await;
+        let changed = self.registry.change(|apps| {
+            let accepted = apps.served.get(name).and_then(Record::accepted_release);
+            let app = apps.serve(name, publisher, source)?;
+            complete(app)?;
+            // Whoever opens a ticket, or serves a folder, has chosen those files.
+            let is_followed = app.series.as_ref().is_some_and(|series| series.is_followed);
+            app.accepted = accepted.filter(|_| is_followed);
+            Ok(())
+        });
+        let changed = changed.await;
         let app = self.registry.get(name).ok();
-        let served = app
-            .iter()
-            .flat_map(|app| app.releases.iter().map(String::as_str).chain(app.source.files()));
+        let served = app.iter().flat_map(|app| {
+            let source = app.source.files().map(str::to_owned);
+            app.served_releases().into_iter().chain(app.releases.clone()).chain(source)
+        });
         let served: Vec<_> = served.filter_map(|files| files.parse().ok()).collect();
         Pin::Served.release(&blobs, name, &served).await;
         changed

@@ -46,8 +46,9 @@ pub(super) async fn keep_current(host: Arc<AppHost>) {
         if host.registry.read(|apps| !apps.served.is_empty() || !apps.removed.is_empty()) {
             for space in host.resources.spaces.list().await.unwrap_or_default() {
                 // A node that only reads can't name its guests.
-                if let Err(error) = update(&host, &space).await {
-                    tracing::debug!(space = %space.id(), %error, "failed to name the guests");
+                let hinted = host.write_hints(&space).await;
+                if let Err(error) = update(&host, &space).await.and(hinted) {
+                    tracing::debug!(space = %space.id(), %error, "failed to name its users");
                 }
             }
         }

@@ -81,7 +81,7 @@ fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
         guests: invited.map(|(guest, _)| guest.clone()).collect(),
         denied: app.denied.iter().map(ToString::to_string).collect(),
         visitor_requests,
-        release: app.releases.first().cloned(),
+        release: app.served_releases().into_iter().next(),
         is_following: app.series.as_ref().is_some_and(|series| series.is_followed),
         _non_exhaustive: (),
     }

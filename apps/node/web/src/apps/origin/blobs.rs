@@ -3,10 +3,12 @@
 use aether_mesh::{BlobId, blobs::BlobStatus};
 use aether_node_api::{apps::AppResource, problem::Problem};
 use axum::{
+    body::Body,
     extract::Request,
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
+use futures::{StreamExt as _, stream};
 
 use super::{call, guard::text, visit::Visit};
 use crate::apps::{grants, invalid, pins::Pin};
@@ -15,6 +17,8 @@ const MAX_BLOB: u64 = 64 << 20;
 /// The limits of what is kept for one app. Concurrent uploads may exceed them together.
 const MAX_BLOBS: usize = 10_000;
 const MAX_BYTES: u64 = 1 << 30;
+/// The bytes within which an SVG's first element must begin.
+const MAX_PROLOG: usize = 8 << 10;
 
 pub(super) async fn read(
     visit: &Visit,
@@ -25,11 +29,40 @@ pub(super) async fn read(
     let id: BlobId = id.parse().map_err(|why| invalid(format!("invalid blob id {id:?}: {why}")))?;
     let route = in_spaces(visit, id).await.unwrap_or_else(|| format!("/v1/blobs/{id}"));
     *request.uri_mut() = route.parse().map_err(invalid)?;
-    let mut response = call(&visit.origins.api, request).await;
+    let mut response = mark_svg(call(&visit.origins.api, request).await).await;
     // Anyone may have made the blob, so it must never run as a page of the app.
     let policy = HeaderValue::from_static("sandbox; default-src 'none'");
     response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy);
     Ok(response)
+}
+
+/// Gives an SVG picture its media type. Browsers recognize all other formats by themselves.
+async fn mark_svg(response: Response) -> Response {
+    if response.status() != StatusCode::OK {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    let mut rest = body.into_data_stream();
+    let first = rest.next().await;
+    if matches!(&first, Some(Ok(start)) if is_svg(start)) {
+        head.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("image/svg+xml"));
+        // An `<img>` still shows it, and runs none of its scripts.
+        head.headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
+    }
+    Response::from_parts(head, Body::from_stream(stream::iter(first).chain(rest)))
+}
+
+/// Whether the first element is `svg`. A declaration, a document type and comments may precede it.
+fn is_svg(start: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(&start[..start.len().min(MAX_PROLOG)]);
+    let mut rest = text.trim_start_matches('\u{feff}').trim_start();
+    while rest.starts_with("<?") || rest.starts_with("<!") {
+        let end = if rest.starts_with("<!--") { "-->" } else { ">" };
+        // A document type may declare entities in brackets.
+        let after = rest.split_once(end).map_or("", |(_, after)| after.trim_start());
+        rest = after.strip_prefix("]>").unwrap_or(after).trim_start();
+    }
+    rest.starts_with("<svg")
 }
 
 /// Returns the route of a granted space's attachment that is this blob, since that has more copies.
@@ -67,4 +100,23 @@ pub(super) async fn add(visit: &Visit, request: Request) -> Result<Response, Pro
     }
     let upload = Request::post(format!("/v1/blobs?pin={pin}")).body(request.into_body());
     Ok(call(&visit.origins.api, upload.map_err(invalid)?).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_svg_is_recognized_as_editors_save_it() {
+        for prolog in [
+            "",
+            "\u{feff}<?xml version=\"1.0\"?>\r\n<!-- a > b -->\n",
+            "<!DOCTYPE svg PUBLIC \"a\" \"b\" [\n<!ENTITY one \"1\">\n<!ENTITY two \"2\">\n]>\n",
+        ] {
+            assert!(is_svg(format!("{prolog}<svg/>").as_bytes()), "{prolog:?}");
+        }
+        for other in ["", "<!", "<!doctype html><html><svg/>", "about <svg>"] {
+            assert!(!is_svg(other.as_bytes()), "{other:?}");
+        }
+    }
 }

@@ -10,7 +10,7 @@ use aether_node_api::{
 };
 use aether_node_spaces::{
     spaces::routes::{members::access_problem, open_problem, refusals::people_problem},
-    users::Users,
+    users::{Users, guest_in},
 };
 use axum::{
     Json,
@@ -136,6 +136,10 @@ async fn invite(visit: &Visit, space: &Space, new: NewInvite) -> Result<String, 
     let write = role == Role::Writer;
     let change = host.registry.change(|apps| {
         let app = apps.get_mut(&visit.app)?;
+        let guest = match guest_in(&guest, host.node.id()) {
+            Some(known) => known.to_owned(),
+            None => app.new_guest(guest)?,
+        };
         if let Some(space) = app.spaces.get_mut(&id) {
             space.admit(Some(&guest), write);
             if let Some(known) = app.invites.get(&guest).filter(|known| known.is_valid()) {
@@ -179,7 +183,7 @@ async fn expel(visit: &Visit, space: &Space, user: &str) -> Result<(), Problem> 
     let missing = || Problem::new(StatusCode::NOT_FOUND, format!("{user:?} is not a member"));
     let SpaceUser { node, name, is_guest, .. } = member.ok_or_else(missing)?.user;
     if node == host.node.id() {
-        let guest = is_guest.then_some(name.as_str());
+        let guest = guest_in(user, node);
         if guest == visit.caller()?.guest() {
             return Err(invalid("you can't expel yourself"));
         }

@@ -67,7 +67,7 @@ impl Terms {
         let source = app.source_for(visit.is_local());
         let files = source.files().map(str::to_owned);
         let is_draft = matches!(source, AppSource::Draft(_));
-        let grants = app.grants_of(caller.guest());
+        let grants = visit.grants_in(app, &caller);
         let ids = grants.iter().map(|grant| grant.id.clone());
         let consent = || format!("{}/apps#{}", host.urls.local(None, &visit.host), visit.app);
         let person = || host.resources.spaces.people().me().map(|me| (me.id, me.name));
@@ -104,6 +104,7 @@ pub(super) fn role_in(standing: &Standing) -> Option<Role> {
 
 impl Session {
     pub(super) async fn read(visit: &Visit) -> Result<Self, Problem> {
+        visit.follow_hints().await;
         let terms = visit.admit(|app, caller| Terms::of(visit, app, caller))?;
         let mut spaces = BTreeMap::new();
         for grant in terms.space_grants() {

@@ -139,6 +139,7 @@ async fn serve(mut socket: WebSocket, visit: &Visit) -> Option<()> {
             _ = changes.changed() => session.is_current(visit).await.then_some(())?,
             () = &mut role_changed => return None,
             _ = heartbeat.tick() => {
+                visit.follow_hints().await;
                 // An invite may have expired.
                 (session.is_current(visit).await && silent_beats < MAX_SILENT_BEATS).then_some(())?;
                 silent_beats += 1;

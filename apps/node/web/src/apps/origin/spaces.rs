@@ -15,12 +15,11 @@ use serde_json::json;
 use super::visit::Visit;
 use crate::apps::{
     forbidden, grants,
-    guests::{AppSpace, link_hash},
+    guests::{AppSpace, MAX_SPACES, link_hash},
     invalid, random_id,
 };
 
-/// The most spaces of an app, and the most that one guest creates.
-const MAX_SPACES: usize = 256;
+/// The most spaces that one guest creates.
 const MAX_GUEST_SPACES: usize = 16;
 const MAX_TITLE: usize = 48;
 const MAX_BODY: usize = 64 << 10;

@@ -6,7 +6,7 @@ use aether_node_api::{
     apps::{AppGrant, AppSource},
     problem::Problem,
 };
-use aether_node_spaces::users::Caller;
+use aether_node_spaces::users::{Caller, guest_name};
 use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse as _, Response},
@@ -16,17 +16,21 @@ use super::{
     Audience, Origins,
     guard::{host, text},
 };
-use crate::apps::{forbidden, registry::Record, urls::Pattern};
+use crate::apps::{forbidden, grants::Target, registry::Record, urls::Pattern};
 
 /// How long a browser keeps an invite, in seconds: the most that browsers allow.
 const COOKIE_AGE: u64 = 400 * 86_400;
+/// The most links that a browser collects.
+const MAX_TOKENS: usize = 64;
 
 pub(super) struct Visit {
     pub(super) origins: Arc<Origins>,
     pub(super) app: String,
     way: Way,
     pub(super) host: String,
-    token: String,
+    bearer: Option<String>,
+    /// The tokens of the links that the browser has opened under one name, separated by dots.
+    cookie: String,
 }
 
 /// How a request has come.
@@ -53,8 +57,15 @@ impl Visit {
         let mut cookies = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
         let cookie =
             cookies.find_map(|cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(&prefix));
-        let token = bearer.or(cookie).unwrap_or_default().to_owned();
-        Self { origins, app, way, host: host(headers).to_owned(), token }
+        let bearer = bearer.map(str::to_owned);
+        let cookie = cookie.unwrap_or_default().to_owned();
+        Self { origins, app, way, host: host(headers).to_owned(), bearer, cookie }
+    }
+
+    /// Returns the guests whose valid tokens the request has. The caller acts as the first.
+    fn guests(&self, app: &Record) -> impl Iterator<Item = String> {
+        let tokens = self.bearer.as_ref().unwrap_or(&self.cookie).split('.').take(MAX_TOKENS);
+        tokens.filter_map(|token| app.guest_with(token))
     }
 
     /// Whether it came through an API that takes everyone for the node's user.
@@ -92,9 +103,8 @@ impl Visit {
             if self.is_owner() {
                 return Ok(read(app?, Caller::Page));
             }
-            let invited = app
-                .ok()
-                .and_then(|app| Some(read(app, Caller::Guest(app.guest_with(&self.token)?))));
+            let invited =
+                app.ok().and_then(|app| Some(read(app, Caller::Guest(self.guests(app).next()?))));
             invited.ok_or_else(|| {
                 forbidden(
                     "no valid invite to this app: it is missing, expired or revoked; ask the \
@@ -104,12 +114,31 @@ impl Visit {
         })
     }
 
+    /// Gives the node's user the spaces that have come from their other devices.
+    pub(super) async fn follow_hints(&self) {
+        if self.is_owner() {
+            self.origins.host.follow_hints(&self.app).await;
+        }
+    }
+
     pub(super) fn caller(&self) -> Result<Caller, Problem> {
         self.admit(|_, caller| caller)
     }
 
     pub(super) fn grants(&self) -> Result<Vec<AppGrant>, Problem> {
-        self.admit(|app, caller| app.grants_of(caller.guest()))
+        self.admit(|app, caller| self.grants_in(app, &caller))
+    }
+
+    /// Returns what the caller may use, by any of their links.
+    pub(super) fn grants_in(&self, app: &Record, caller: &Caller) -> Vec<AppGrant> {
+        let mut all = app.grants_of(caller.guest());
+        for grant in self.guests(app).skip(1).flat_map(|guest| app.grants_of(Some(&guest))) {
+            match all.iter_mut().find(|known| Target::of(known) == Target::of(&grant)) {
+                Some(known) => known.write |= grant.write,
+                None => all.push(grant),
+            }
+        }
+        all
     }
 
     /// Returns what the caller is served, and the versions that they may ask for, that one first.
@@ -117,7 +146,7 @@ impl Visit {
         self.admit(|app, _| {
             let source = app.source_for(self.is_local());
             let versions = match &source {
-                AppSource::Files(_) => app.releases.clone(),
+                AppSource::Files(_) => app.served_releases(),
                 // A draft must not work only because a release has a file that it lacks.
                 draft => draft.files().map(str::to_owned).into_iter().collect(),
             };
@@ -125,15 +154,27 @@ impl Visit {
         })
     }
 
-    /// Gives the browser its invite as a cookie, which the app's scripts can't read.
+    /// Returns the browser's tokens with the new one. A link for another name replaces them all.
+    fn collect_tokens(&self, app: &Record, caller: &Caller) -> String {
+        let name = caller.guest().map(guest_name);
+        let is_namesake =
+            |token: &&str| app.guest_with(token).is_some_and(|of| Some(guest_name(&of)) == name);
+        let earlier = self.cookie.split('.').take(MAX_TOKENS - 1);
+        let mut tokens: Vec<_> = earlier.filter(is_namesake).collect();
+        let new = self.bearer.as_deref().filter(|new| !tokens.contains(new));
+        tokens.extend(new);
+        tokens.join(".")
+    }
+
+    /// Gives the browser its invites as a cookie, which the app's scripts can't read.
     pub(super) fn set_cookie(&self) -> Result<Response, Problem> {
-        self.admit(|_, _| ())?;
+        let tokens = self.admit(|app, caller| self.collect_tokens(app, &caller))?;
         let url = self.public_url();
         let is_tls = url.as_deref().unwrap_or(self.origins.host.urls.scheme).starts_with("https");
         let cookie = format!(
             "{}{}; Path=/; Max-Age={COOKIE_AGE}; HttpOnly; SameSite=Lax{}",
             cookie_prefix(&self.app),
-            self.token,
+            tokens,
             if is_tls { "; Secure" } else { "" }
         );
         Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())

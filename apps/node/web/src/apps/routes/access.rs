@@ -4,6 +4,7 @@ use aether_node_api::{
     apps::{App, AppGrant, AppInvite, AppResource},
     problem::Problem,
 };
+use aether_node_spaces::users::guest_in;
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -204,7 +205,12 @@ pub(super) async fn uninvite(
     headers: HeaderMap,
 ) -> Result<Json<App>, Problem> {
     let changed = api.registry.change(|apps| {
-        apps.get_mut(&app)?.invites.remove(&guest).ok_or_else(|| lacks(&app, "guest", &guest))
+        let record = apps.get_mut(&app)?;
+        let was_invited = match guest_in(&guest, api.node().id()) {
+            Some(key) => record.invites.remove(key).is_some(),
+            None => record.uninvite(&guest),
+        };
+        was_invited.then_some(()).ok_or_else(|| lacks(&app, "guest", &guest))
     });
     changed.await?;
     current(&api, &app, &headers)
