@@ -65,7 +65,7 @@ impl Status {
     pub(crate) fn of(replica: &Replica<SpaceStore>) -> Self {
         let rows = replica.rows();
         Self {
-            entries: replica.synced().as_number().saturating_add(replica.book().never_received()),
+            entries: replica.synced().as_number(),
             feeds: rows.len(),
             forked: rows.values().filter(|row| row.evidence().is_some()).count(),
             peers: replica.peers().count(),

@@ -4,8 +4,12 @@ use std::sync::{Arc, Mutex};
 
 use aether_crdt::{
     CompactError, Document, DocumentError, Space, Spaces, TrashKind,
-    proto::document::{content::ObjId, template::Template},
+    proto::{
+        document::{content::ObjId, template::Template},
+        id::Position,
+    },
 };
+use futures::FutureExt as _;
 
 use crate::{
     compaction::Shared,
@@ -59,6 +63,11 @@ async fn an_owner_drops_a_writers_old_values_unasked_and_all_copies_stay_equal()
     let third = node("checkpoints", Some(&second)).await;
     let late = Spaces::open(&third).await.unwrap().join(&ticket).await.unwrap();
     until_equal(&space, &late).await;
+    // Clients take the number of entries for the position that a watch begins at.
+    let entries = late.status().await.unwrap().entries;
+    assert_eq!(entries, space.status().await.unwrap().entries);
+    let mut watch = late.map::<u32, String>("status").watch(Some(Position::from_number(entries)));
+    assert!(watch.next().now_or_never().is_none());
     let archive = Arc::new(Mutex::new(Vec::new()));
     late.export(Shared(archive.clone()), |_| {}).await.unwrap();
     let archive = std::io::Cursor::new(archive.lock().unwrap().clone());

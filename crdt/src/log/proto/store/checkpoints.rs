@@ -25,6 +25,8 @@ use crate::log::proto::{
 pub(super) const PAGES: [u8; 2] = CheckpointTable::Pages.prefix();
 const UNSWEPT: [u8; 2] = CheckpointTable::Unswept.prefix();
 const SWEPT: [u8; 2] = CheckpointTable::Swept.prefix();
+/// The most positions that one survivor skips, so that a lying owner can't use them all up.
+const MAX_SKIPPED: u64 = 1 << 24;
 const WELL_FORMED: &str = "rows written by this store are well-formed";
 
 /// The checkpoints that no other has replaced.
@@ -126,16 +128,6 @@ pub(crate) struct Cutting {
 impl<R: Rows> EntryStore<R> {
     pub(crate) const fn checkpoints(&self) -> &Checkpoints {
         &self.checkpoints
-    }
-
-    /// Returns about how many entries a checkpoint had dropped before they came to this node.
-    #[cfg(feature = "net")]
-    pub(crate) fn never_received(&self) -> u64 {
-        if !self.has_checkpoints() {
-            return 0;
-        }
-        let tops = self.catalog.feeds().iter().map(|known| self.catalog.top(&known.id()));
-        tops.fold(0, u64::saturating_add).saturating_sub(self.last().as_number())
     }
 
     /// Whether the space has a [checkpoint](crate::proto::checkpoint).
@@ -380,8 +372,12 @@ impl<R: Rows> EntryStore<R> {
         self.write_feed(local)
     }
 
-    /// Makes a survivor the last entry of an open feed.
+    /// Makes a survivor the last entry of an open feed. The dropped entries before it use up their
+    /// positions, so that the last position is still the number of all entries.
     pub(super) fn append_survivor(&mut self, local: u32, node: Node) {
+        let dropped = node.number.saturating_sub(self.catalog.top(&self.at(local).id) + 1);
+        let last = self.last.as_number().saturating_add(dropped.min(MAX_SKIPPED));
+        self.last = Position::from_number(last);
         let feed = &mut self.catalog.at_mut(local).feed;
         let branches = Branches::restore(Tip::ROOT, node.tip(), None);
         let branches = branches.expect("a survivor has a number above 0");
