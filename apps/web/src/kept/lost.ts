@@ -25,7 +25,7 @@ export interface LostWrite {
   key: string;
   isDeletion: boolean;
   /** Its space was deleted or is no longer granted, so `restore` fails. */
-  isSpaceGone: boolean;
+  isSpaceGone?: boolean;
   /** Returns the value, or a file's `Blob` unless that was too large to keep. */
   read(): Promise<unknown>;
   /** Writes it anew, in place of what the key has now. Only its author can. */

@@ -267,7 +267,10 @@ impl History {
             if counts {
                 assert!(store.take(entry, known.authority()).unwrap().placed.is_new());
             }
-            again.extend(entry.plain().ops().filter(|_| !self.written.contains(&header.feed())));
+            // What others write again was revoked, so the store has no original of that.
+            let is_again =
+                header.author() == KEYS[FRIEND].public() && !self.written.contains(&header.feed());
+            again.extend(entry.plain().ops().filter(|_| is_again));
         }
         self.sometimes.add("written again", again.len() as u64);
         let mut state = state(&store);
@@ -342,5 +345,7 @@ fn checkpoints_change_no_value_and_no_author() {
 fn replicas_agree_whatever_a_checkpoint_says() {
     Runner::new(env!("CARGO_PKG_NAME"), "replicas_agree_whatever_a_checkpoint_says")
         .seeds_up_to(8)
+        // A lie displaces a cited entry, and the next checkpoint hides that lie.
+        .regressions(&[833])
         .run(|run| history(true, run));
 }

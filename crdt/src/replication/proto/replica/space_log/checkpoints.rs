@@ -26,7 +26,7 @@ pub(super) struct Awaited {
     /// The feeds that may still be shorter than an owner has seen them, with that number.
     feeds: Vec<(FeedId, u64)>,
     deadline: Option<Time>,
-    /// The feeds whose missing survivors may yet arrive. Any others are taken to be lies.
+    /// The feeds whose missing entries may yet arrive. Any others are taken to be lies.
     incomplete: BTreeSet<FeedId>,
     /// Whether entries were dropped before they came here, and the wait hasn't ended since.
     has_skipped: bool,
@@ -120,9 +120,17 @@ impl<B: Base> SpaceLog<B> {
         self.checkpoints.has_skipped
     }
 
-    /// Whether a feed's survivors are overdue, so that nothing waits for them any more.
+    /// Whether a feed with a cut ends before its base, or before what an owner has seen of it. A
+    /// lie can displace entries above the base, and a later checkpoint may hide that lie.
+    fn is_short(&self, feed: &FeedId) -> bool {
+        let catalog = self.store.catalog();
+        let seen = catalog.checkpoint().seen.get(feed).filter(|_| catalog.cut(feed).is_some());
+        self.store.lacks_survivors(feed) || seen.is_some_and(|seen| catalog.top(feed) < *seen)
+    }
+
+    /// Whether the rest of a feed is overdue, so that nothing waits for it any more.
     pub(super) fn is_stalled(&self, feed: &FeedId) -> bool {
-        self.store.lacks_survivors(feed) && !self.checkpoints.incomplete.contains(feed)
+        self.is_short(feed) && !self.checkpoints.incomplete.contains(feed)
     }
 
     pub(super) fn patience_ends(&self) -> Option<Time> {
@@ -138,12 +146,11 @@ impl<B: Base> SpaceLog<B> {
     ) {
         let mut feeds = mem::take(&mut self.checkpoints.feeds);
         while feeds.pop_if(|(feed, number)| self.has_reached(feed, *number)).is_some() {}
-        let awaited = &mut self.checkpoints;
-        awaited.deadline = awaited.deadline.filter(|deadline| now < *deadline);
-        if awaited.deadline.is_none() {
-            awaited.incomplete.retain(|feed| {
-                self.store.lacks_survivors(feed) && !has_all(&|other| other == feed)
-            });
+        self.checkpoints.deadline.take_if(|deadline| now >= *deadline);
+        if self.checkpoints.deadline.is_none() {
+            let mut incomplete = mem::take(&mut self.checkpoints.incomplete);
+            incomplete.retain(|feed| self.is_short(feed) && !has_all(&|other| other == feed));
+            self.checkpoints.incomplete = incomplete;
             if !feeds.is_empty() && has_all(&|_| true) {
                 feeds.clear();
             }
