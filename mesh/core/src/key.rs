@@ -170,7 +170,7 @@ mod tests {
         forged[0] = 1;
         let forged = Signature::from_bytes(forged);
         let hash = DOMAIN.hash(b"m");
-        let plain = ed25519_dalek::VerifyingKey::from_bytes(WEAK.as_bytes()).unwrap();
+        let plain = VerifyingKey::from_bytes(WEAK.as_bytes()).unwrap();
         let lax = ed25519_dalek::Verifier::verify(
             &plain,
             hash.as_bytes(),
