@@ -166,3 +166,27 @@ test("copies are bounded, and the least recently used go first", async (t) => {
     [..."acde"],
   );
 });
+
+test("only an SVG is served as one, with any prolog", async (t) => {
+  const node = await startNode(t);
+  await publish(node, "a", ["blobs"]);
+  const { blobs } = await client(t, node.url("a"));
+  const isPicture = async (text) => {
+    const id = await blobs.add(text);
+    assert.equal((await blobs.get(id)).type, "application/octet-stream");
+    const address = `${node.api}/_aether/blobs/${id}`;
+    const { headers } = await fetch(address, { headers: { "aether-app": "a" } });
+    assert.match(headers.get("content-security-policy"), /sandbox/);
+    return headers.get("content-type") === "image/svg+xml";
+  };
+  for (const prolog of [
+    "",
+    '\ufeff<?xml version="1.0"?>\r\n<!-- a > b -->\n',
+    '<!DOCTYPE svg PUBLIC "a" "b" [\n<!ENTITY one "1">\n<!ENTITY two "2">\n]>\n',
+  ]) {
+    assert.ok(await isPicture(`${prolog}<svg/>`), prolog);
+  }
+  for (const other of ["<!", "<!doctype html><html><svg/>", "about <svg>"]) {
+    assert.ok(!(await isPicture(other)), other);
+  }
+});
