@@ -118,3 +118,23 @@ async fn rows_are_proved_while_they_change() {
     };
     soon("all of it", async { tokio::join!(changing, proving) }).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_group_proves_rows_whichever_turn_a_stopped_validator_has() {
+    let mut mesh = Mesh::new("stopped leader", 4).await;
+    let genesis = mesh.genesis(4);
+    let mut groups = Vec::new();
+    for index in 0..4 {
+        groups.push(open(&mesh, index, &genesis).await);
+    }
+    set(&groups[3], "alice", None).await;
+    groups.pop().unwrap().shutdown().await;
+    mesh.stop(3).await;
+    for has in 0..8 {
+        // Runs of different lengths end before different leaders.
+        for _ in 0..=has % 4 {
+            set(&groups[0], "alice", Some(has)).await;
+        }
+        assert_eq!(proved_balance(&groups[0], &genesis, "alice").await, Some(has));
+    }
+}

@@ -1,7 +1,7 @@
 //! The owner's key, which a map's creator shares with the members.
 //!
-//! Only an owner signs [checkpoints](crate::proto::checkpoint), and the creator has only some of the
-//! partitions. So the control space holds the key. Its readers can already remove any value.
+//! Only an owner signs [checkpoints](crate::proto::checkpoint), and the creator has only some of
+//! the partitions. So the control space holds the key. Its readers can already remove any value.
 
 use std::sync::LazyLock;
 

@@ -147,10 +147,12 @@ impl Driver {
     pub(super) fn update_work(&mut self) {
         // A non-urgent block counts as pending work only on the leader, so that no other validator
         // times out waiting for it. An epoch's last block is urgent, since the leader may be the
-        // validator that is being replaced.
+        // validator that is being replaced. So is the block that a proof waits for, since the
+        // leader may be down.
         let leads = self.config.me == Some(self.simplex.leader(self.simplex.view()));
-        let can_wait = leads && (self.wants_block || self.execution.is_unagreed(self.proving));
-        let has_work = !self.pool.is_empty() || self.execution.is_epoch_ending() || can_wait;
+        let is_urgent =
+            self.execution.is_epoch_ending() || self.execution.is_unagreed(self.proving);
+        let has_work = !self.pool.is_empty() || is_urgent || (leads && self.wants_block);
         self.step(Input::Work(has_work));
     }
 }

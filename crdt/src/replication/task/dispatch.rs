@@ -1,6 +1,6 @@
 //! Request handling.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use aether_core::Time;
 use aether_store::CommitError;
@@ -60,10 +60,7 @@ impl Driver {
                 let _ = reply.send(self.open_space(genesis, listing));
             }
             Request::List { reply } => drop(reply.send(self.users_spaces())),
-            Request::Select { spaces, reply } => {
-                let open = spaces.iter().filter_map(|space| self.spaces.get(space));
-                let _ = reply.send(open.map(|open| open.opened.clone()).collect());
-            }
+            Request::Select { spaces, reply } => drop(reply.send(self.open_among(&spaces))),
             Request::EarlierPeer { reply } => drop(reply.send(self.earlier_peer())),
             Request::Edit { space, edits, reply } => match active_space(&mut self.spaces, &space) {
                 Some(open) => {
@@ -141,6 +138,11 @@ impl Driver {
     fn users_spaces(&self) -> Vec<SpaceShared> {
         let is_users = |open: &&OpenSpace| !open.is_leaving && open.part.is_none();
         self.spaces.values().filter(is_users).map(|open| open.opened.clone()).collect()
+    }
+
+    fn open_among(&self, spaces: &BTreeSet<SpaceId>) -> Vec<SpaceShared> {
+        let open = spaces.iter().filter_map(|space| self.spaces.get(space));
+        open.map(|open| open.opened.clone()).collect()
     }
 
     fn admit_compaction(&mut self, space: &SpaceId, reply: oneshot::Sender<bool>) {

@@ -267,9 +267,10 @@ impl History {
             if counts {
                 assert!(store.take(entry, known.authority()).unwrap().placed.is_new());
             }
-            // What others write again was revoked, so the store has no original of that.
-            let is_again =
-                header.author() == KEYS[FRIEND].public() && !self.written.contains(&header.feed());
+            // What is written again after a removal was revoked, so it has no original here.
+            let is_again = self.is_rolled_back
+                && header.author() == KEYS[FRIEND].public()
+                && !self.written.contains(&header.feed());
             again.extend(entry.plain().ops().filter(|_| is_again));
         }
         self.sometimes.add("written again", again.len() as u64);
@@ -346,6 +347,6 @@ fn replicas_agree_whatever_a_checkpoint_says() {
     Runner::new(env!("CARGO_PKG_NAME"), "replicas_agree_whatever_a_checkpoint_says")
         .seeds_up_to(8)
         // A lie displaces a cited entry, and the next checkpoint hides that lie.
-        .regressions(&[833])
+        .regressions(&[833, 908])
         .run(|run| history(true, run));
 }

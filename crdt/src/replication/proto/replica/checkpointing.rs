@@ -177,8 +177,8 @@ impl<B: Base> Replica<B> {
             && self.older_member(now).is_none()
     }
 
-    /// Whether a value may be missing here because a checkpoint has dropped it, while the entry that
-    /// replaced it hasn't arrived or isn't synced yet.
+    /// Whether a value may be missing here because a checkpoint has dropped it, while the entry
+    /// that replaced it hasn't arrived or isn't synced yet.
     pub fn may_lack_replacements(&self) -> bool {
         let catalog = self.log.store().catalog();
         let is_unsynced = |(feed, seen): (&_, &u64)| {

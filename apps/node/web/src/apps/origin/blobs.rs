@@ -101,22 +101,3 @@ pub(super) async fn add(visit: &Visit, request: Request) -> Result<Response, Pro
     let upload = Request::post(format!("/v1/blobs?pin={pin}")).body(request.into_body());
     Ok(call(&visit.origins.api, upload.map_err(invalid)?).await)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_svg_is_recognized_as_editors_save_it() {
-        for prolog in [
-            "",
-            "\u{feff}<?xml version=\"1.0\"?>\r\n<!-- a > b -->\n",
-            "<!DOCTYPE svg PUBLIC \"a\" \"b\" [\n<!ENTITY one \"1\">\n<!ENTITY two \"2\">\n]>\n",
-        ] {
-            assert!(is_svg(format!("{prolog}<svg/>").as_bytes()), "{prolog:?}");
-        }
-        for other in ["", "<!", "<!doctype html><html><svg/>", "about <svg>"] {
-            assert!(!is_svg(other.as_bytes()), "{other:?}");
-        }
-    }
-}

@@ -1,7 +1,11 @@
 //! Taking checkpoints, and deciding when their dropped entries go. See rule 22 of the
 //! [replica](super::super).
 
-use std::{collections::BTreeSet, mem, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
 
 use aether_core::Time;
 
@@ -9,7 +13,8 @@ use super::{Event, SpaceLog};
 use crate::{
     log::proto::{
         checkpoint::{Assembler, Page},
-        id::FeedId,
+        entry::Header,
+        id::{EntryId, FeedId},
         rows::Base,
         store::Cutting,
     },
@@ -18,6 +23,8 @@ use crate::{
 
 /// How long a replica waits for what an owner says that it has seen. That may be a lie.
 const PATIENCE: Duration = Duration::from_secs(3600);
+/// Maximum number of cited entries that are waited for by name.
+const MAX_CITED: usize = 256;
 
 /// The checkpoints that are arriving, and the entries that the held ones wait for.
 #[derive(Clone, Debug, Default)]
@@ -26,10 +33,21 @@ pub(super) struct Awaited {
     /// The feeds that may still be shorter than an owner has seen them, with that number.
     feeds: Vec<(FeedId, u64)>,
     deadline: Option<Time>,
-    /// The feeds whose missing entries may yet arrive. Any others are taken to be lies.
+    /// The feeds whose missing survivors may yet arrive. Any others are taken to be lies.
     incomplete: BTreeSet<FeedId>,
+    /// The missing entries of feeds with cuts that others cite. A lie may have displaced them, and
+    /// a later checkpoint may hide that lie.
+    cited: BTreeMap<EntryId, Wait>,
     /// Whether entries were dropped before they came here, and the wait hasn't ended since.
     has_skipped: bool,
+}
+
+/// How far the wait for a cited entry has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wait {
+    New,
+    Until(Time),
+    Over,
 }
 
 /// What became of a page.
@@ -120,17 +138,34 @@ impl<B: Base> SpaceLog<B> {
         self.checkpoints.has_skipped
     }
 
-    /// Whether a feed with a cut ends before its base, or before what an owner has seen of it. A
-    /// lie can displace entries above the base, and a later checkpoint may hide that lie.
-    fn is_short(&self, feed: &FeedId) -> bool {
-        let catalog = self.store.catalog();
-        let seen = catalog.checkpoint().seen.get(feed).filter(|_| catalog.cut(feed).is_some());
-        self.store.lacks_survivors(feed) || seen.is_some_and(|seen| catalog.top(feed) < *seen)
+    /// Whether a cited entry is overdue, so that nothing waits for it any more.
+    pub(super) fn is_overdue(&self, cited: &EntryId) -> bool {
+        let Awaited { incomplete, cited: waits, .. } = &self.checkpoints;
+        (self.store.lacks_survivors(&cited.feed) && !incomplete.contains(&cited.feed))
+            || waits.get(cited) == Some(&Wait::Over)
     }
 
-    /// Whether the rest of a feed is overdue, so that nothing waits for it any more.
-    pub(super) fn is_stalled(&self, feed: &FeedId) -> bool {
-        self.is_short(feed) && !self.checkpoints.incomplete.contains(feed)
+    /// Starts to wait for the entries that a header cites, and that a lie may have displaced.
+    pub(super) fn await_cited(&mut self, header: &Header) {
+        let catalog = self.store.catalog();
+        let waits = &mut self.checkpoints.cited;
+        for cited in header.frontier() {
+            let is_missing = cited.number > catalog.top(&cited.feed);
+            if is_missing && catalog.cut(&cited.feed).is_some() && waits.len() < MAX_CITED {
+                waits.entry(*cited).or_insert(Wait::New);
+            }
+        }
+    }
+
+    fn review_cited(&mut self, now: Time, has_all: impl Fn(&FeedId) -> bool) {
+        self.checkpoints.cited.retain(|cited, wait| {
+            match *wait {
+                Wait::New => *wait = Wait::Until(now + PATIENCE),
+                Wait::Until(end) if end <= now && has_all(&cited.feed) => *wait = Wait::Over,
+                Wait::Until(_) | Wait::Over => {}
+            }
+            cited.number > self.store.catalog().top(&cited.feed)
+        });
     }
 
     pub(super) fn patience_ends(&self) -> Option<Time> {
@@ -146,11 +181,13 @@ impl<B: Base> SpaceLog<B> {
     ) {
         let mut feeds = mem::take(&mut self.checkpoints.feeds);
         while feeds.pop_if(|(feed, number)| self.has_reached(feed, *number)).is_some() {}
-        self.checkpoints.deadline.take_if(|deadline| now >= *deadline);
-        if self.checkpoints.deadline.is_none() {
-            let mut incomplete = mem::take(&mut self.checkpoints.incomplete);
-            incomplete.retain(|feed| self.is_short(feed) && !has_all(&|other| other == feed));
-            self.checkpoints.incomplete = incomplete;
+        self.review_cited(now, |feed| has_all(&|other| other == feed));
+        let awaited = &mut self.checkpoints;
+        awaited.deadline = awaited.deadline.filter(|deadline| now < *deadline);
+        if awaited.deadline.is_none() {
+            awaited.incomplete.retain(|feed| {
+                self.store.lacks_survivors(feed) && !has_all(&|other| other == feed)
+            });
             if !feeds.is_empty() && has_all(&|_| true) {
                 feeds.clear();
             }

@@ -65,7 +65,10 @@ impl<B: Base> SpaceLog<B> {
             _ => {}
         }
         self.check_parent(&header)?;
-        let Some(credentials) = self.check_citations(&header)? else { return Ok(Intake::Rejected) };
+        let Some(credentials) = self.check_citations(&header)? else {
+            self.await_cited(&header);
+            return Ok(Intake::Rejected);
+        };
         if self.is_payload_missing(&header, &payload) || self.exceeds_quota(&header, quota) {
             return Ok(Intake::Rejected);
         }

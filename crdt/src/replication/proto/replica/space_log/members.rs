@@ -253,7 +253,7 @@ impl<B: Base> SpaceLog<B> {
     /// if one was needed.
     pub(super) fn is_settled(&self, cited: &EntryId) -> Result<(bool, Option<Header>), B::Error> {
         let is_held = self.store.is_below(cited)
-            || self.is_stalled(&cited.feed)
+            || self.is_overdue(cited)
             || self.store.position(cited)?.is_some();
         if frontier::is_settled(cited, is_held, self.store.evidence(&cited.feed)) {
             return Ok((true, None));
