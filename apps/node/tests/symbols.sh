@@ -30,7 +30,7 @@ bodies=(
 loops=(
     "${bodies[@]/%/::[{]+closure}"
     '<.* as aether_consensus::execution::erased::Machine>::apply'
-    '<aether_crdt::.*::Replica<B> as .*::Protocol>::handle'
+    'aether_crdt::.*::Protocol for .*::Replica<B>>::handle'
     'aether_crdt::.*::Replica<B>>?::'{after_input,amend,write,request}'$'
 )
 deps=${CARGO_TARGET_DIR:-$(dirname "$0")/../../../target}/debug/deps
