@@ -7,6 +7,7 @@ import {
   existsSync,
   readdirSync,
   readFileSync,
+  rmSync,
   writeFileSync,
 } from "node:fs";
 import { basename, join, resolve } from "node:path";
@@ -18,10 +19,8 @@ const template = join(import.meta.dirname, isReact ? "react" : "template");
 
 /** @param {string} word The folder, as a shell needs it. */
 function nextSteps(word) {
-  if (!isReact) return `  aether app run ${word}`;
-  return `  cd ${word} && npm install
-  aether app run . --proxy http://127.0.0.1:5173
-  npm run dev`;
+  if (!isReact) return `With a node running, type:\n\n  aether app run ${word}`;
+  return `Type:\n\n  cd ${word}\n  npm run dev`;
 }
 
 try {
@@ -34,17 +33,21 @@ try {
     throw new Error("the template isn't built: run `npm ci && npm run build` in apps/web");
   }
   cpSync(template, folder, { recursive: true });
-  // npm leaves a file of this name out of a package.
-  if (isReact) appendFileSync(join(folder, ".gitignore"), "\n/dist\nnode_modules\n");
+  if (isReact) {
+    cpSync(join(import.meta.dirname, "dev.js"), join(folder, "dev.js"));
+    // npm leaves a `.gitignore` out of a package.
+    const ignored = join(folder, "gitignore");
+    appendFileSync(join(folder, ".gitignore"), `\n${readFileSync(ignored, "utf8")}`);
+    rmSync(ignored);
+  }
   // Apps on one node that name the same space share it.
-  const script = join(folder, isReact ? "src/journal.ts" : "app.js");
   const space = basename(resolve(folder)).replace(/[^\w-]+/g, "-");
-  writeFileSync(
-    script,
-    readFileSync(script, "utf8").replace(/SPACE = "\w+"/, `SPACE = "${space}"`),
-  );
+  for (const name of isReact ? ["src/journal.ts", "dev.js"] : ["app.js"]) {
+    const script = readFileSync(join(folder, name), "utf8");
+    writeFileSync(join(folder, name), script.replace(/SPACE = "\w+"/, `SPACE = "${space}"`));
+  }
   const word = /^[\w./-]+$/.test(folder) ? folder : `'${folder.replaceAll("'", "'\\''")}'`;
-  console.log(`Created ${folder}. With a node running, type:\n\n${nextSteps(word)}`);
+  console.log(`Created ${folder}. ${nextSteps(word)}`);
 } catch (error) {
   console.error(`error: ${/** @type {Error} */ (error).message}`);
   process.exitCode = 1;
