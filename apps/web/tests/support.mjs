@@ -1,5 +1,6 @@
 // Nodes, apps and browsers for the tests. All that a test starts ends with it.
 
+import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -204,3 +205,13 @@ export const untilShown = (page, text) =>
     const shown = await page.evaluate(() => document.documentElement.innerText);
     if (!shown.includes(text)) throw new Error(`${JSON.stringify(text)} is not in: ${shown}`);
   });
+
+/** Checks that a page fits a phone. With PICTURES=1, writes its screenshot to the docs. */
+export async function picture(page, name, height = 760) {
+  assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
+  if (!process.env.PICTURES) return;
+  await page.bringToFront();
+  await page.setViewport({ width: 390, height });
+  await page.evaluate(() => scrollTo(0, 0));
+  await page.screenshot({ path: join(root, "docs/pictures", `${name}.png`) });
+}

@@ -1,27 +1,23 @@
-// "Your first DApp" line by line, the examples and the template, on a testnet.
+// The examples and the template, on a testnet.
 // With PICTURES=1, this writes the screenshots of the docs.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
-import { readFileSync, readdirSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { readFileSync, readdirSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
-import { promisify } from "node:util";
 
 import { createPublicClient, createWalletClient, http, parseAbi } from "viem";
 import { mnemonicToAccount } from "viem/accounts";
 
 import {
   aether,
-  background,
   client,
   eventually,
   folder,
   launch,
   open,
-  program,
+  picture,
   root,
-  untilKept,
   untilShown,
 } from "./support.mjs";
 import { approve, choose, walletOf } from "./wallet-user.mjs";
@@ -42,86 +38,6 @@ async function submit(page, form, fields) {
     await page.locator(`${form}:not([inert]) [name=${name}]`).fill(text);
   }
   await click(page, `${form} button`);
-}
-
-async function picture(page, name, height = 760) {
-  assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
-  if (!process.env.PICTURES) return;
-  await page.bringToFront();
-  await page.setViewport({ width: 390, height });
-  await page.evaluate(() => scrollTo(0, 0));
-  await page.screenshot({ path: join(root, "docs/pictures", `${name}.png`) });
-}
-
-/** Returns a function that does what the next blocks of the guide say. */
-function reader(t, { dir, nodes }) {
-  const guide = readFileSync(join(root, "docs/start/first-dapp.md"), "utf8");
-  const blocks = [...guide.matchAll(/(?:Save this as `(\S+)`:\n\n)?```(\w+)\n(.*?)```/gs)];
-  const PATH = `${dirname(program)}:${process.env.PATH}`;
-  const env = { PATH, HOME: folder(), AETHER_TESTNET: dir, AETHER_DATA: nodes[0].data };
-  const state = { cwd: folder(), blocks };
-  state.next = async (count = 1) => {
-    for (const [, file, language, text] of blocks.splice(0, count)) {
-      const { cwd } = state;
-      if (file) writeFileSync(join(cwd, file), text);
-      else if (text === "aether app run .\n") return background(t, ["app", "run", cwd], env);
-      else {
-        const typed = language === "sh" ? text : text.match(/(?<=^\$ ).*\n/gm).join("");
-        const script = `${typed.replaceAll("localhost:7102", nodes[1].api)}pwd`;
-        const { stdout } = await promisify(execFile)("bash", ["-ec", script], { cwd, env });
-        state.cwd = stdout.trim().split("\n").pop();
-      }
-    }
-  };
-  return state;
-}
-
-async function firstDapp(t, browser, testnet) {
-  const guide = reader(t, testnet);
-  const [mine, theirs] = testnet.nodes.map((node) => at(node, "wall"));
-  const serving = await guide.next(4);
-  await eventually(() => aether("app", "show", "wall", "--api", testnet.nodes[0].api));
-  const me = await open(browser, mine, () => true);
-  const grants = await walletOf(me, () => click(me, "a[href]#aether-notice"));
-  await untilShown(grants, "A new, empty space");
-  await picture(grants, "first-dapp-grants", 480);
-  await click(grants, ".asked button");
-  await untilShown(grants, "Take back");
-  await click(grants, ".asked button");
-  await eventually(() => me.evaluate(hasForm));
-  await submit(me, "form", { text: "Hello" });
-  writeFileSync(join(guide.cwd, "index.html"), "<body id=saved>", { flag: "a" });
-  await me.waitForSelector("#saved li");
-  serving.kill("SIGINT");
-
-  await guide.next();
-  let friend = await open(browser, theirs, hasForm);
-  await untilShown(friend, "Hello");
-  await submit(friend, "form", { text: "Hello from node 2" });
-  await untilShown(me, "from node 2");
-  await untilKept(friend, ["/", "/wall.js", "/_aether/client.js"]);
-  await guide.next();
-  await submit(friend, "form", { text: "Written offline" });
-  await untilShown(friend, "Written offline");
-  await friend.close();
-  friend = await open(browser, theirs, hasForm);
-  await untilShown(friend, "Written offline");
-  await guide.next();
-  await untilShown(me, "Written offline");
-
-  await guide.next(2);
-  await untilShown(friend, "A new version");
-  for (const page of [me, friend]) await page.reload();
-  await choose(await wallet(friend, "Take tips"), "bob");
-  const popup = await wallet(me, "Tip …");
-  await choose(popup, "alice");
-  await untilShown(popup, "For the wall");
-  await picture(popup, "first-dapp-wallet", 600);
-  await approve(popup, "dev");
-  await untilShown(me, "Your tip is final");
-  await untilShown(friend, "You have 1000005 coins");
-  await picture(friend, "first-dapp-wall", 600);
-  assert.deepEqual(guide.blocks, []);
 }
 
 async function flat(browser, { dir, nodes }) {
@@ -271,7 +187,6 @@ test("on a testnet", async (t) => {
   t.after(() => aether("testnet", "--dir", dir, "reset"));
   const up = ["up", "--detach", "--port", "0", "-n", "2", "-o", "json"];
   const testnet = JSON.parse(await aether("testnet", "--dir", dir, ...up));
-  await t.test("the guide", async (t) => firstDapp(t, await launch(t), testnet));
   await t.test("Flat", async (t) => flat(await launch(t), testnet));
   await t.test("Tickets without an extension", async (t) =>
     ticketsWithoutExtension(await launch(t), testnet),

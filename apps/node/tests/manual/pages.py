@@ -22,9 +22,9 @@ BLOCK = re.compile(
     re.DOTALL,
 )
 EXPECT = re.compile(r"<!-- expect (\d+):(.*?)-->", re.DOTALL)
-SERVER = re.compile(r"aether (run|cdn run|evm dev|testnet up(?!.*--detach))\b")
+SERVER = re.compile(r"(aether (run|cdn run|evm dev|testnet up(?!.*--detach))|npm run dev)\b")
 PROJECT = re.compile(r"(?:[A-Z_]+=\S+ )*(?:cargo |(?P<script>(?:\./)?(?:testnet|\.ci)/\S+))")
-SAVED = re.compile(r"Save this as `([\w.]+)`:$")
+SAVED = re.compile(r"Save this as `([\w./]+)`:$")
 TESTNET = re.compile(r"\[testnet\]\([\w./]*testnet\.md\)[^.]*:\n\n```")
 
 # The number of turns in which each page that needs a testnet is typed once.
