@@ -1,7 +1,11 @@
 // The pauses between attempts that fail.
 
+import { TOO_FAST } from "./types.js";
+
 const FIRST_MS = 500;
 const MAX_MS = 5000;
+/** These pauses take about a minute, in which a visitor's rate has room again. */
+const MAX_PACED_PAUSES = 18;
 /** After these events, an attempt may succeed, or the user waits for it. */
 const EVENTS = ["online", "visibilitychange"];
 
@@ -43,5 +47,16 @@ export class Backoff {
   reset(): void {
     this.#next = FIRST_MS;
     this.#end?.();
+  }
+}
+
+/** Repeats a request for a while, as long as the node says that it is over the visitor's rate. */
+export async function paced(send: () => Promise<Response>): Promise<Response> {
+  const backoff = new Backoff();
+  for (let pauses = 0; ; pauses++) {
+    const response = await send();
+    if (response.status !== TOO_FAST || pauses === MAX_PACED_PAUSES) return response;
+    void response.body?.cancel();
+    await backoff.pause();
   }
 }

@@ -7,8 +7,10 @@ import type { EvmChain, PipelineResult, Service, Topic } from "./handles.js";
 import { watchLosses, type LostWrite } from "./kept/lost.js";
 import { openLedger, type Ledger } from "./ledger.js";
 import { derive, until, type Live, type Stop } from "./live.js";
+import { openLogin, type Login } from "./login.js";
 import { mapSender } from "./maps/send.js";
 import { openOutbox } from "./outbox.js";
+import { isAtInvite, showInvite } from "./page/invite.js";
 import { showNotice } from "./page/notice.js";
 import { watchUpdates, type Update } from "./page/update.js";
 import { registerWorker } from "./page/worker.js";
@@ -17,7 +19,7 @@ import { openSpaces, type Spaces } from "./spaces.js";
 import { browserStorage, memoryStorage } from "./storage.js";
 import type { Context, Kind, Storage, User } from "./types.js";
 import { openOnce, path } from "./util.js";
-import { findGrant, listWants, type Wants } from "./wants.js";
+import { checkSignedUp, findGrant, listWants, type Wants } from "./wants.js";
 
 /** The room for acknowledged files, in a storage and in memory. */
 const KEPT_BYTES = { stored: 256 << 20, inMemory: 16 << 20 };
@@ -40,9 +42,9 @@ export interface Options {
 }
 
 /** A node, as one app may use it. The same name always gives the same map, presence or ledger. */
-export interface Client extends Spaces {
+export interface Client extends Spaces, Login {
   readonly online: Live<boolean>;
-  /** Who uses this page. Older nodes don't say. */
+  /** Who uses this page. An anonymous visitor is nobody, and older nodes don't say. */
   readonly user: Live<User | undefined>;
   readonly update: Update;
   /** The number of writes to maps and files that the node has not synced yet. */
@@ -71,16 +73,20 @@ export interface Client extends Spaces {
 export async function connect(options: Options = {}): Promise<Client> {
   const isPage = !options.url;
   const at = endpoint(options);
+  if (isPage && isAtInvite()) await showInvite(at);
   const storage = options.storage ?? (isPage ? await browserStorage() : memoryStorage());
   const wants = listWants(options.reads, options.wants);
   const closing = new AbortController();
   if (isPage) registerWorker().catch(console.warn);
-  const settings = { at, storage, isPage, closed: closing.signal, trust: options.trust };
+  const close = () => closing.abort();
+  const { trust, onError = warn } = options;
+  const report = (error: Error) => queueMicrotask(() => onError(error));
+  const settings = { at, storage, isPage, closed: closing.signal, close, trust, warn: report };
   try {
     const context = await openSession(settings, wants);
-    return { ...(await openClient(context, options)), close: () => closing.abort() };
+    return { ...(await openClient(context, options)), close };
   } catch (error) {
-    closing.abort();
+    close();
     throw error;
   }
 }
@@ -100,6 +106,7 @@ async function openClient(context: ClientContext, options: Options) {
   );
   return {
     ...handles(context),
+    ...openLogin(context),
     ...openSpaces(context, { writes, uploads, store }),
     online: context.routes.online,
     user: derive([context.sessions], () => context.session().user),
@@ -140,7 +147,14 @@ function handles(
   const once = openOnce();
   const find = (kind: Kind, name: string) => findGrant(context.session(), kind, name);
   return {
-    topic: (name) => openTopic(routes, find("topic", name)),
+    topic(name) {
+      const topic = openTopic(routes, find("topic", name));
+      const publish = async (text: string) => {
+        checkSignedUp(context.session());
+        return topic.publish(text);
+      };
+      return { ...topic, publish };
+    },
     service: (name) => openService(routes, find("service", name)),
     ledger: (name) => once(name, () => openLedger(context, find("ledger", name))),
     chain: async (name) => openChain(routes, find("chain", name)),

@@ -3,7 +3,7 @@
 import { Backoff } from "./backoff.js";
 import { live, when, type Stop } from "./live.js";
 import { MAX_PATIENCE_MS, detectSilence, type Silence } from "./silence.js";
-import { NodeError, type Routes, type Session, type Watcher } from "./types.js";
+import { NodeError, TOO_FAST, type Routes, type Session, type Watcher } from "./types.js";
 import { fromBase64, toBase64, toJson, within } from "./util.js";
 
 /** The node's heartbeat comes every ten seconds. */
@@ -12,7 +12,14 @@ const SILENCE_MS = 35_000;
 const SHORT_MS = 500;
 /** How many short connections in a row are followed by the next without a pause. */
 const MAX_PROMPT_RETRIES = 10;
-const MAX_MESSAGE_BYTES = 6 << 20;
+/** The node closes the socket for a larger message. */
+const MESSAGE_LIMITS = {
+  member: { bytes: 6 << 20, text: "4 MiB" },
+  signed_up: { bytes: 1 << 20, text: "1 MiB" },
+  anonymous: { bytes: 64 << 10, text: "64 KiB" },
+};
+/** A public socket has room for 32 calls and watches. Further calls wait for their turn. */
+const MAX_PUBLIC_CALLS = 8;
 
 /** How to reach an app's origin. */
 export interface Endpoint {
@@ -32,7 +39,11 @@ interface Message {
   cursor?: string | null;
 }
 
-export type Connection = Required<Routes> & Pick<Silence, "expectAnswer"> & Pick<Owner, "patience">;
+export interface Connection
+  extends Required<Routes>, Pick<Silence, "expectAnswer">, Pick<Owner, "patience"> {
+  /** Replaces the socket, which stays with the user who has opened it. */
+  reconnect(this: void): void;
+}
 
 /** What a connection needs from its owner. */
 export interface Owner {
@@ -40,7 +51,9 @@ export interface Owner {
   closed: AbortSignal;
   /** Returns after how many milliseconds without an answer the link counts as silent. */
   patience(this: void): number;
-  /** Told of each new session, and of how many milliseconds its socket took to open. */
+  /** Told of each new session first. Returns whether the session may be used. */
+  prepare(session: Session): Promise<boolean>;
+  /** Told of each session that is used, and how many milliseconds its socket took to open. */
   connected(session: Session, handshake?: number): void;
   /** Told of each break, and of each attempt that fails. */
   failed(this: void, error: NodeError): void;
@@ -72,15 +85,20 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
   const silence = detectSilence(owner.patience);
   const running = new Map<number | undefined, (message: Message) => void>();
   let socket: WebSocket | undefined;
-  let run: string | undefined;
+  let session: Session | undefined;
   let lastId = 0;
+  let current = new AbortController();
+  closed.addEventListener("abort", () => current.abort());
+  const backoff = new Backoff();
+  const inTurn = limitTo(MAX_PUBLIC_CALLS);
 
   /** Sends a call. Its last message has a status, which is 0 if the socket breaks. */
   const start: Start = (call, hear) => {
     const id = ++lastId;
     const text = toJson({ call: { id, ...call } });
-    if (new Blob([text]).size > MAX_MESSAGE_BYTES) {
-      throw new NodeError(413, "the request is too large: the limit is 4 MiB");
+    const limit = MESSAGE_LIMITS[session?.visitor ?? "member"];
+    if (new Blob([text]).size > limit.bytes) {
+      throw new NodeError(413, `the request is too large: the limit is ${limit.text}`);
     }
     if (!socket) throw failure({});
     running.set(id, hear);
@@ -93,20 +111,44 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
     const hear = running.get(message.id);
     if (message.status !== undefined) running.delete(message.id);
     hear?.(message);
-    if (!message.session) return;
+    if (message.session) void begin(from, message.session, age);
+  };
+
+  const begin = async (from: WebSocket, next: Session, age?: number) => {
+    // The socket may have ended meanwhile.
+    if (!(await owner.prepare(next)) || !from.onmessage) return;
     socket = from;
-    run = message.session.run;
+    session = next;
     socket.send(toJson({ wants }));
-    owner.connected(message.session, age);
+    owner.connected(next, age);
     setOnline(true);
     setConnecting(false);
+  };
+
+  /** Repeats a call that was over the rate, but on no later socket, which may be another user's. */
+  const callPaced = async <T>(method: string, path: string, body: unknown): Promise<T> => {
+    const first = socket;
+    const attempt = async () => {
+      if (socket !== first) throw failure({});
+      return call<T>(start, method, path, body);
+    };
+    for (const pauses = new Backoff(); ; await pauses.pause()) {
+      try {
+        return await (session?.visitor ? inTurn(attempt) : attempt());
+      } catch (error) {
+        if ((error as NodeError).status !== TOO_FAST) throw error;
+      }
+    }
   };
 
   // A page that is kept for the back button would go on looking present.
   globalThis.addEventListener?.("pagehide", () => socket?.close());
 
-  void repeat(closed, setConnecting, async () => {
-    const ended = listen(at, closed, silence, receive).catch(owner.failed);
+  void repeat(closed, backoff, setConnecting, async () => {
+    const { signal } = (current = new AbortController());
+    const ended = listen(at, signal, silence, receive).catch((error: NodeError) => {
+      if (!signal.aborted) owner.failed(error);
+    });
     await within(MAX_PATIENCE_MS, ended);
     if (isConnecting.get()) setConnecting(false);
     await ended;
@@ -118,7 +160,7 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
       setOnline(false);
     }
     for (const [id, hear] of running) if (running.delete(id)) hear({ status: 0 });
-    return wasOnline;
+    return wasOnline || signal.aborted;
   });
 
   const startWatch: Start = (call, hear) => {
@@ -133,11 +175,17 @@ export function openConnection(at: Endpoint, owner: Owner): Connection {
     expectAnswer: silence.expectAnswer,
     async call(method, path, body) {
       if (!socket) await when([isConnecting], () => !isConnecting.get());
-      return call(start, method, path, body);
+      return callPaced(method, path, body);
+    },
+    reconnect() {
+      current.abort();
+      backoff.reset();
     },
     watch(path, watcher) {
       const follower = follow(startWatch, path, watcher);
-      const stop = online.watch((isOnline) => (isOnline ? follower.open(run) : follower.close()));
+      const stop = online.watch((isOnline) =>
+        isOnline ? follower.open(session?.run) : follower.close(),
+      );
       return () => {
         stop();
         follower.close();
@@ -155,10 +203,10 @@ type Receive = (from: WebSocket, message: Message, socketAge?: number) => void;
  */
 async function repeat(
   closed: AbortSignal,
+  backoff: Backoff,
   setConnecting: (isConnecting: boolean) => void,
   attempt: () => Promise<boolean>,
 ): Promise<void> {
-  const backoff = new Backoff();
   closed.addEventListener("abort", () => backoff.reset());
   let shortOnes = 0;
   while (!closed.aborted) {
@@ -252,6 +300,21 @@ function call<T>(start: Start, method: string, path: string, body: unknown): Pro
   );
 }
 
+/** Returns a function that runs work, but at most `max` pieces at a time. */
+function limitTo(max: number): <T>(work: () => Promise<T>) => Promise<T> {
+  const waiting: (() => void)[] = [];
+  let running = 0;
+  return async (work) => {
+    if (running < max) running++;
+    else await new Promise<void>((resolve) => waiting.push(resolve));
+    return work().finally(() => {
+      const next = waiting.shift();
+      if (next) next();
+      else running--;
+    });
+  };
+}
+
 /** Returns a watch that remembers its cursor. A cursor is valid for one run of the node. */
 function follow<T>(start: Start, path: string | (() => string), watcher: Watcher<T>) {
   let cursor: string | undefined;
@@ -276,7 +339,8 @@ function follow<T>(start: Start, path: string | (() => string), watcher: Watcher
     if (message.open) watcher.opened?.(cursor !== undefined);
     if (message.event) watcher.event(message.event as T, cursor);
     if (!message.status) return;
-    if (message.status >= 400 && message.status < 500) watcher.failed?.(failure(message));
+    const error = failure(message);
+    if (message.status >= 400 && !error.isTemporary) watcher.failed?.(error);
     else void retry();
   };
   const open = (run: string | undefined): void => {

@@ -1,5 +1,6 @@
 // The files of a space: its attachments, overlaid with those in the outbox.
 
+import { paced } from "./backoff.js";
 import { accepted } from "./connection.js";
 import { BYTES, harmless } from "./files/present.js";
 import { fileAddress, readFile, type Reader } from "./files/read.js";
@@ -119,10 +120,12 @@ export async function download(
     store,
     patience: routes.isSilent.get() ? 0 : routes.patience(),
     fetch: (route, headers) =>
-      fetch(`${at.url}/_aether/${route}`, {
-        headers: { ...at.headers, ...headers },
-        cache: "no-store",
-      }),
+      paced(() =>
+        fetch(`${at.url}/_aether/${route}`, {
+          headers: { ...at.headers, ...headers },
+          cache: "no-store",
+        }),
+      ),
     finish() {},
   });
   return harmless(await (await accepted(at, response)).blob());

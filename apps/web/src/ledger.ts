@@ -11,6 +11,7 @@ import { addressOfKey, readSigned } from "./ledger/transaction.js";
 import { watchProved } from "./ledger/watch.js";
 import type { Live } from "./live.js";
 import { type Context, type Grant, NodeError } from "./types.js";
+import { checkSignedUp } from "./wants.js";
 
 export { Unproved } from "./ledger/bytes.js";
 export type { Outcome } from "./ledger/outcome.js";
@@ -99,6 +100,7 @@ export function openLedger(context: Context, { id, name, write }: Grant): Ledger
       return (watches[address + token] ??= watchProved(context, state.base, prove));
     },
     async pay(request, signer) {
+      checkSignedUp(context.session());
       if (!write) throw new NodeError(403, `can't pay: this app may only read ledger ${name}`);
       checkOnline();
       // Refuse an invalid request before a window opens.

@@ -4,9 +4,10 @@
 import { Backoff } from "./backoff.js";
 import { removalOf } from "./files/store.js";
 import type { KeptStore } from "./kept/store.js";
-import { live, when, type Live } from "./live.js";
+import { derive, live, when, type Live } from "./live.js";
 import type { ClientContext } from "./session.js";
-import type { Context, NodeError } from "./types.js";
+import { TOO_FAST, type Context, type NodeError } from "./types.js";
+import { authorOf } from "./users.js";
 import { idAt, path, timeOf, within } from "./util.js";
 
 /** The longest time for which a new write waits because others have failed. */
@@ -15,6 +16,8 @@ const NEW_WRITE_MS = 1000;
 const HEAD_START_MS = 5000;
 /** The statuses of a write that the node will never take. */
 export const INVALID = [400, 413, 422];
+/** The status of a write to another author's key, but also of any call to a closed space. */
+const CONFLICT = 409;
 
 export interface Place {
   space: string;
@@ -27,6 +30,8 @@ export interface Write extends Place {
   key: string;
   /** `undefined` removes the key. */
   value: unknown;
+  /** Who made it. A tab of another user neither shows nor sends it. */
+  author?: string;
   /** Set before it is first sent. `replaces` is the id of the file that then had the name. */
   sent?: { instance: string; position: number; replaces?: string };
 }
@@ -75,7 +80,11 @@ export async function openOutbox(
 ): Promise<Outbox> {
   const { storage } = context;
   const { prefix, maxUnsent } = sender;
-  const writes = new Map(await storage.list<Write>(prefix));
+  const user = () => authorOf(context.session());
+  const isOwn = ({ author }: Write) => !author || !user() || author === user();
+  const listOwn = async () =>
+    new Map((await storage.list<Write>(prefix)).filter(([, write]) => isOwn(write)));
+  const writes = await listOwn();
   const [news, setNews] = live<News>(["added", []]);
   const [failures, setFailures] = live(0);
   const tabs = globalThis.document && new BroadcastChannel(sender.channel);
@@ -91,11 +100,17 @@ export async function openOutbox(
     apply(change);
     tabs?.postMessage(change);
   };
-  if (tabs) tabs.onmessage = ({ data }) => apply(data as News);
+  if (tabs)
+    tabs.onmessage = ({ data }) => apply([(data as News)[0], (data as News)[1].filter(isOwn)]);
+  // The storage has the new user's writes before the session changes.
+  derive([context.sessions], user).subscribe(async () => {
+    apply(["dropped", [...writes.values()]]);
+    apply(["added", [...(await listOwn()).values()]]);
+  });
 
   const sendAll = async (): Promise<void> => {
     const known = [...writes.values()];
-    const stored = new Map(await storage.list<Write>(prefix));
+    const stored = await listOwn();
     // Another tab has sent these.
     apply(["dropped", known.filter(({ id }) => !stored.has(id))]);
     const left = await setAsideGone(context, sender.kept, [...stored.values()], announce);
@@ -110,7 +125,7 @@ export async function openOutbox(
       return true;
     } catch (caught) {
       const error = caught as NodeError;
-      if (error.status !== 0 && error.message !== reported) report(error);
+      if (![0, TOO_FAST].includes(error.status) && error.message !== reported) report(error);
       reported = error.message;
       setFailures(failures.get() + 1);
       return false;
@@ -119,6 +134,7 @@ export async function openOutbox(
 
   const add: Outbox["add"] = async (write, rows = []) => {
     if (writes.size >= maxUnsent) throw new RangeError(`${maxUnsent} writes wait for the node`);
+    write.author = user();
     const stored = storage.write([[write.id, write], ...rows]);
     announce(["added", [write]]);
     await stored.catch((error) => {
@@ -158,6 +174,17 @@ async function isGone(context: ClientContext, space: string): Promise<boolean> {
   return positionOf(context, space).then(
     () => false,
     ({ status }: NodeError) => status === 404 || (status === 403 && !isAsking()),
+  );
+}
+
+/** Whether the node will never take a write that has failed with this error. */
+export async function isRefused(context: Context, { space }: Place, { status }: NodeError) {
+  if (status !== CONFLICT) return INVALID.includes(status);
+  const { visitor, author_only } = context.session();
+  if (!visitor && !author_only?.length) return false;
+  return positionOf(context, space).then(
+    () => true,
+    () => false,
   );
 }
 

@@ -3,11 +3,18 @@
 import { openConnection, type Connection, type Endpoint } from "./connection.js";
 import { FileStore } from "./files/store.js";
 import { live, when, type Live } from "./live.js";
+import { ACCEPTED } from "./page/invite.js";
 import { showNotice } from "./page/notice.js";
+import { openUserChannel, untilRetired, type UserNews } from "./page/tabs.js";
 import { isStoredPage, reloadInto, storeRelease } from "./page/worker.js";
 import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from "./silence.js";
-import type { Context, NodeError, Session } from "./types.js";
-import { explain, missingIn, notGranted } from "./wants.js";
+import { NodeError, TOO_FAST, type Context, type Session } from "./types.js";
+import { authorOf, eraseUser, handOver, isOtherUser } from "./users.js";
+import { within } from "./util.js";
+import { explain, missingIn, notGranted, originsOf } from "./wants.js";
+
+/** How long a program waits for the session that follows its logout. */
+const LOGOUT_MS = 30_000;
 
 /** What the handles of the main entry point stand on. */
 export interface ClientContext extends Context {
@@ -18,9 +25,14 @@ export interface ClientContext extends Context {
   sessions: Live<unknown>;
   /** Returns what this page has asked for and isn't granted, as `KIND:NAME`. */
   missing(): string[];
+  /** Erases the user's data after a logout, in all tabs. */
+  forgetUser(): Promise<void>;
 }
 
-type Settings = Omit<ClientContext, "routes" | "session" | "sessions" | "missing">;
+interface Settings extends Pick<ClientContext, "at" | "storage" | "isPage" | "closed" | "trust"> {
+  close(this: void): void;
+  warn(this: void, error: Error): void;
+}
 
 /**
  * Returns once all is granted: by the node, or in the stored session if the node doesn't answer.
@@ -29,7 +41,9 @@ export async function openSession(
   settings: Settings,
   wants: Record<string, boolean>,
 ): Promise<ClientContext> {
-  const { at, storage, isPage, closed } = settings;
+  const { at, isPage, closed, close, warn } = settings;
+  let isRetired = false;
+  const storage = isPage ? untilRetired(settings.storage, () => isRetired) : settings.storage;
   let stored = await storage.get<Session>("session");
   // A link that is always slow must not be taken for a silent one.
   let handshake = (await storage.get<number>("handshake")) ?? 0;
@@ -38,22 +52,73 @@ export async function openSession(
   const isGranted = (session = sessions.get()) => session && !missingIn(session, wants).length;
   let saving: Promise<void> | undefined;
   let hasStarted = false;
+  const session = () => sessions.get() as Session;
+
+  /** Ends a page whose memory has a former user's data, and loads it anew after the last work. */
+  const retire = async (last?: () => Promise<unknown>) => {
+    isRetired = true;
+    close();
+    await last?.().catch(console.warn);
+    location.reload();
+  };
+  const erase = () => eraseUser(settings.storage, session());
+  const hear = ([kind, author]: UserNews): void => {
+    const isOwn = author === authorOf(sessions.get());
+    if (kind === "logout" && isOwn) void retire(erase);
+    if (kind !== "login" || isOwn) return;
+    if (hasStarted && session().user) void retire();
+    else routes.reconnect();
+  };
+  const tell = isPage ? openUserChannel(closed, hear) : undefined;
+
+  const takeStorage = async (next: Session): Promise<void> => {
+    const dropped = await handOver(settings.storage, next);
+    if (dropped !== undefined) tell?.(["login", authorOf(next)]);
+    if (dropped)
+      warn(new Error(`dropped a former user's unsent writes to their spaces (${dropped})`));
+  };
+  const prepare = async (next: Session): Promise<boolean> => {
+    // Public visitors write no documents, whose unsent edits are in memory.
+    const mustRestart = () =>
+      hasStarted && isOtherUser(session(), next) && (!next.visitor || (isPage && session().user));
+    if (!mustRestart()) await takeStorage(next).catch(console.warn);
+    if (!mustRestart()) return true;
+    if (isPage) await retire(() => takeStorage(next));
+    else warn(new NodeError(403, "closed, since this link is another user's: connect again"));
+    close();
+    return false;
+  };
+  const forgetUser = async (): Promise<void> => {
+    if (isPage) {
+      tell?.(["logout", authorOf(session())]);
+      return retire(() => erase().then(() => localStorage.removeItem(ACCEPTED)));
+    }
+    await erase();
+    routes.reconnect();
+    const hasEnded = () => obstacle.get() || !session().user;
+    await within(LOGOUT_MS, when([obstacle, routes.online], hasEnded));
+    // The app isn't public, or the node has gone away.
+    if (session().user) close();
+  };
 
   const routes = openConnection(at, {
     wants,
     closed,
+    prepare,
     patience: () => (isPage ? patienceOf(handshake, sessions.get() === stored) : MAX_PATIENCE_MS),
     connected(session, milliseconds) {
       const before = sessions.get();
       const isStale =
         before === stored ? hasStarted && isRebound(session, before) : isNewDraft(session, before);
+      // A page keeps the content security policy with which it was loaded.
+      const hasNewPolicy = before && originsOf(session) !== originsOf(before);
       handshake = milliseconds ?? handshake;
       saving = storage.write(Object.entries({ session, handshake }));
       // A browser whose storage is full still works online.
-      saving = saving.then(
-        () => void (isPage && isStale && reloadInto(session.version)),
-        console.warn,
-      );
+      saving = saving.then(() => {
+        if (isPage && hasNewPolicy) return reloadForPolicy();
+        if (isPage && isStale) void reloadInto(session.version);
+      }, console.warn);
       const missing = missingIn(session, wants);
       showNotice("error");
       showNotice("access", explain(session, missing));
@@ -61,7 +126,8 @@ export async function openSession(
       setObstacle(missing.length ? notGranted(session, missing) : undefined);
     },
     failed(error) {
-      if (closed.aborted || (error.isTemporary && isGranted())) return setObstacle(undefined);
+      const isPassing = error.status === TOO_FAST || (error.isTemporary && isGranted());
+      if (isPassing) return setObstacle(undefined);
       if (error.message === obstacle.get()?.message) return;
       if (error.status === 403) {
         const ended = withoutRoles(sessions.get());
@@ -82,8 +148,15 @@ export async function openSession(
   if (obstacle.get()) throw obstacle.get();
   await saving;
   hasStarted = true;
-  const session = () => sessions.get() as Session;
-  return { ...settings, routes, sessions, session, missing: () => missingIn(session(), wants) };
+  const missing = () => missingIn(session(), wants);
+  return { ...settings, storage, routes, sessions, session, missing, forgetUser };
+}
+
+/** Never returns, so that no app starts under the former policy. */
+async function reloadForPolicy(): Promise<void> {
+  await storeRelease();
+  location.reload();
+  await new Promise(() => {});
 }
 
 function patienceOf(handshake: number, isFirstAttempt: boolean): number {
@@ -115,7 +188,8 @@ function withoutRoles(session?: Session): Session | undefined {
 
 /** Removes the copies of files after an invite has ended. The user's writes wait for a new one. */
 async function endVisit({ storage, isPage }: Settings, session?: Session): Promise<void> {
-  await storage.write([["session", session]]).catch(console.warn);
+  // After a logout, none is stored.
+  if (await storage.get("session")) await storage.write([["session", session]]).catch(console.warn);
   await new FileStore(storage).clear();
   if (isPage) await storeRelease();
 }

@@ -1,6 +1,7 @@
 // The spaces of an app, and what its user may do in them.
 
-import { request } from "./connection.js";
+import { paced } from "./backoff.js";
+import { accepted } from "./connection.js";
 import { openFiles, type Files } from "./files.js";
 import { openSpaceBlobs, type Blobs } from "./files/blobs.js";
 import type { FileStore } from "./files/store.js";
@@ -11,8 +12,9 @@ import { openPresence, type Presence } from "./presence.js";
 import type { ClientContext } from "./session.js";
 import { NodeError } from "./types.js";
 import type { Access, Context, Grant, Role, Session, User } from "./types.js";
-import { openOnce, path, toJson, within } from "./util.js";
-import { findGrant } from "./wants.js";
+import { eraseSpace, isFromOlderNode } from "./users.js";
+import { openOnce, path, toJson, wellFormed, within } from "./util.js";
+import { checkSignedUp, findGrant } from "./wants.js";
 
 /** How long the node may take for a request. To join a space, it must find another node. */
 const REQUEST_MS = 90_000;
@@ -39,6 +41,11 @@ export interface InviteOptions {
   expiresInSeconds?: number;
 }
 
+export interface ExpelOptions {
+  /** Also removes the values and files that this node's guest or visitor has written. */
+  erase?: boolean;
+}
+
 export interface Member {
   user: User;
   role: Role;
@@ -59,7 +66,13 @@ export interface Space {
   /** Returns the members that the node knows of. */
   members(): Promise<Member[]>;
   /** Takes a user's role away. Needs the grant `invites`. */
-  expel(user: User | string): Promise<void>;
+  expel(user: User | string, options?: ExpelOptions): Promise<void>;
+  /** Leaves a space that the user has joined in the app. */
+  leave(): Promise<void>;
+  /** Renames a space that the user has created in the app. */
+  rename(name: string): Promise<void>;
+  /** Deletes, at this node, a space that the user has created in the app. */
+  delete(): Promise<void>;
 }
 
 export interface Spaces {
@@ -147,13 +160,26 @@ function openSpace(context: ClientContext, grant: Grant, stores: Stores): Space 
   const route = path`spaces/${id}`;
   const once = openOnce();
   const files = () => once("files", () => openFiles(context, grant, stores.uploads, stores.store));
+  const { online } = context.routes;
+  const status = derive([context.sessions], () => statusOf(context.session(), grant));
+  /** Waits for the session that shows a change, unless the node has gone away. */
+  const untilShown = (test: () => unknown) => {
+    const { isConnecting } = context.routes;
+    const isOver = () => (online.get() ? test() : !isConnecting.get());
+    return within(REQUEST_MS, when([online, isConnecting], isOver));
+  };
+  const giveUp = async (method: string, route: string) => {
+    await manage(context, method, route);
+    await untilShown(() => granted(context.session()).every((one) => one.id !== id));
+    await eraseSpace(context.storage, id);
+  };
   return {
     context,
     id,
     get grant() {
       return context.session().grants.find((one) => one.id === id) ?? grant;
     },
-    status: derive([context.sessions], () => statusOf(context.session(), grant)),
+    status,
     get files() {
       return files();
     },
@@ -167,23 +193,34 @@ function openSpace(context: ClientContext, grant: Grant, stores: Stores): Space 
       return (await manage<{ link: string }>(context, "POST", `${route}/invites`, body)).link;
     },
     members: () => manage(context, "GET", `${route}/members`),
-    async expel(user) {
+    async expel(user, { erase } = {}) {
       const member = typeof user === "string" ? user : user.id;
-      await manage(context, "DELETE", route + path`/members/${member}`);
+      const query = erase ? "?erase=true" : "";
+      await manage(context, "DELETE", route + path`/members/${member}` + query);
+    },
+    leave: () => giveUp("POST", `${route}/leave`),
+    delete: () => giveUp("DELETE", route),
+    async rename(name) {
+      await manage(context, "PUT", `${route}/name`, { name });
+      await untilShown(() => status.get().name === wellFormed(name));
     },
   };
 }
 
 /** Makes a request beside the socket, which closes if the request changes the session. */
 async function manage<T>(context: ClientContext, method: string, route: string, body?: object) {
-  if (!context.session().user) {
+  const { at, session } = context;
+  if (method !== "GET") checkSignedUp(session());
+  if (isFromOlderNode(session())) {
     throw new NodeError(404, "this node can't manage spaces for an app: upgrade it");
   }
-  const answer = await request(context.at, route, {
+  const init = {
     method,
-    headers: { "content-type": "application/json" },
+    headers: { ...at.headers, "content-type": "application/json" },
     body: body && toJson(body),
     signal: AbortSignal.timeout(REQUEST_MS),
-  });
+  };
+  const send = () => fetch(`${at.url}/_aether/${route}`, init);
+  const answer = await accepted(at, paced(send));
   return JSON.parse((await answer.text()) || "null") as T;
 }

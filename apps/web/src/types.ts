@@ -1,7 +1,7 @@
 import type { Trust } from "./ledger/light.js";
 import type { Live, Stop } from "./live.js";
 
-/** What an app can be granted, besides the rights `spaces` and `invites`. */
+/** What an app can be granted, besides outside origins and the rights `spaces` and `invites`. */
 export type Kind = "space" | "topic" | "blobs" | "service" | "ledger" | "chain" | "pipeline";
 
 /** Somebody who uses an app. */
@@ -63,7 +63,15 @@ export interface Session {
   denied?: string[];
   /** The start of this user's free lanes in documents, in hex. */
   lanes?: string;
+  /** Set for those who came through the public door. An anonymous visitor has no `user`. */
+  visitor?: "anonymous" | "signed_up" | null;
+  may_sign_up?: boolean;
+  /** The maps in which guests change only their own keys. */
+  author_only?: string[];
 }
+
+/** The status of a request that was over a visitor's rate, and had no effect. */
+export const TOO_FAST = 429;
 
 /** A refusal by the node. The status is HTTP's, or 0 if there is no answer. */
 export class NodeError extends Error {
@@ -78,7 +86,7 @@ export class NodeError extends Error {
 
   /** Whether the same call may succeed later. It may also have taken effect. */
   get isTemporary(): boolean {
-    return this.status === 0 || this.status >= 500;
+    return this.status === 0 || this.status === TOO_FAST || this.status >= 500;
   }
 }
 

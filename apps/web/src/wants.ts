@@ -2,9 +2,12 @@
 
 import type { Notice } from "./page/notice.js";
 import { NodeError, type Grant, type Kind, type Session } from "./types.js";
+import { isFromOlderNode } from "./users.js";
 
-const NAMED = ["space", "topic", "service", "ledger", "chain", "pipeline"];
+const NAMED = ["space", "topic", "service", "ledger", "chain", "pipeline", "origin"];
 const UNNAMED = ["blobs", "spaces", "invites"];
+const ORIGIN =
+  /^((https|wss):\/\/(\*\.)?[a-z\d.-]+|(http|ws):\/\/(localhost|127\.0\.0\.1))(:\d+)?$/;
 
 export type Wants = { [kind in Exclude<Kind, "blobs">]?: string | string[] } & {
   blobs?: boolean;
@@ -12,6 +15,8 @@ export type Wants = { [kind in Exclude<Kind, "blobs">]?: string | string[] } & {
   spaces?: boolean;
   /** To invite people to the app's spaces, and to expel them. */
   invites?: boolean;
+  /** Outside servers, such as `https://api.example.com`, for requests, pictures and frames. */
+  origin?: string | string[];
 };
 
 const text = (kind: string, name: unknown) => (UNNAMED.includes(kind) ? kind : `${kind}:${name}`);
@@ -28,23 +33,45 @@ function asked(wants: Wants, write: boolean): [string, boolean][] {
     if (kind === "spaces" && names && names !== true) {
       throw new TypeError(`can't ask for "spaces" by name: use "space"`);
     }
-    return [names || []].flat().map((name): [string, boolean] => [text(kind, name), write]);
+    const all = [names || []].flat();
+    const invalid = kind === "origin" && all.find((name) => !ORIGIN.test(`${name}`));
+    if (invalid) {
+      const expected = `expected one like "https://api.example.com", in lower case and without a path`;
+      throw new TypeError(`invalid origin "${invalid}": ${expected}`);
+    }
+    return all.map((name): [string, boolean] => [text(kind, name), write]);
   });
 }
 
-/** Returns the wants that the app must wait for. */
-export function missingIn({ grants, user }: Session, wants: Record<string, boolean>): string[] {
-  const settled = grants.map(({ kind, name }) => text(kind, name));
+/** Returns the outside origins that a session's pages may use, as one text. */
+export function originsOf({ grants }: Session): string {
+  const origins = grants.filter(({ kind }) => (kind as string) === "origin");
+  return String(origins.map(({ name }) => name).sort());
+}
+
+/** Returns the wants that the app must wait for. The public starts with whatever it has. */
+export function missingIn(session: Session, wants: Record<string, boolean>): string[] {
+  if (session.visitor) return [];
+  const settled = session.grants.map(({ kind, name }) => text(kind, name));
   // An older node can't grant these, so the app starts without them.
-  if (!user) settled.push("spaces", "invites");
+  if (isFromOlderNode(session)) settled.push("spaces", "invites");
   return Object.keys(wants).filter((want) => !settled.includes(want));
 }
 
-export function findGrant({ grants }: Session, kind: Kind, name: string): Grant {
+export function findGrant({ grants, visitor }: Session, kind: Kind, name: string): Grant {
   const ofKind = grants.filter((one) => one.kind === kind);
   const grant = ofKind.find((one) => one.name === name) ?? ofKind.find((one) => one.id === name);
   if (grant) return grant;
+  if (visitor) throw new NodeError(403, `${kind}:${name} is not open to the public`);
   throw new NodeError(403, `${kind}:${name} is not granted: add it to \`wants\``);
+}
+
+export function checkSignedUp({ visitor, may_sign_up }: Session): void {
+  if (visitor !== "anonymous") return;
+  const advice = may_sign_up
+    ? "sign up first"
+    : "ask the host for an invite, or to let you sign up";
+  throw new NodeError(403, `anonymous visitors can only read: ${advice}`);
 }
 
 /** Returns why a program can't start. */

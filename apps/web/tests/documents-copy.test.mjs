@@ -244,24 +244,26 @@ test("at one node", async (t) => {
     });
   });
 
-  for (const next of ["dan", "eve"]) {
-    await t.test(`${next}'s invite sends what dan left when he was uninvited`, async (t) => {
-      const { tab, atNode } = await startBrowser(t, node);
-      const visit = async (guest) => tab({ url: await node.aether("app", "invite", "a", guest) });
-      const first = await visit("dan");
-      await node.aether("app", "uninvite", "a", "dan");
-      await eventually(() => !first.space.context.routes.online.get());
-      first.type("left");
-      first.close();
-      const { notes } = await visit(next);
-      const shows = watchEditors(notes);
-      await flushDocument(notes);
-      assert.equal(await atNode(), "left");
-      shows("left");
-      assert.equal(A.hasHeads(notes.doc(), A.getHeads(first.notes.doc())), next === "dan");
-      await eventually(() => documentAuthors(notes).get().at(["text"], 0).name === next);
-    });
-  }
+  await t.test("what dan left when he was uninvited waits for his next invite", async (t) => {
+    const { tab, atNode } = await startBrowser(t, node);
+    const visit = async (guest) => tab({ url: await node.aether("app", "invite", "a", guest) });
+    const first = await visit("dan");
+    await node.aether("app", "uninvite", "a", "dan");
+    await eventually(() => !first.space.context.routes.online.get());
+    first.type("left");
+    first.close();
+    const eve = await visit("eve");
+    await flushDocument(eve.notes);
+    assert.equal(eve.notes.doc().text, "");
+    eve.close();
+    const { notes } = await visit("dan");
+    const shows = watchEditors(notes);
+    await flushDocument(notes);
+    assert.equal(await atNode(), "left");
+    shows("left");
+    assert(A.hasHeads(notes.doc(), A.getHeads(first.notes.doc())));
+    await eventually(() => documentAuthors(notes).get().at(["text"], 0).name === "dan");
+  });
 
   await t.test("a restored node gets the browser's changes again", async (t) => {
     const restore = await backUp(node);

@@ -1,18 +1,21 @@
 // Trades the token in an invite's link for a cookie, and opens the app. While the node is away, the
 // service worker serves this page, and the link that the browser has used opens the stored app.
+// A group link first asks for the new guest's name.
 
-import { toHex } from "../../src/util.js";
+import { ACCEPTED } from "../../src/page/invite.js";
+import { toHex, toJson } from "../../src/util.js";
 import type { Problem } from "../common/openapi.js";
 
 /** How long the node may take if the stored app would do. */
 const PATIENCE_MS = 1500;
-/** Where the hash of the last accepted token is. The app can read that, so it isn't the token. */
-const ACCEPTED = "aether invite";
+/** The status for a group link by which this browser hasn't joined yet. */
+const NEEDS_NAME = 428;
 const AWAY = "The app's node doesn't answer. Open the link again later.";
 
 const say = (text: string) => document.querySelector("p")?.replaceChildren(text);
 const openApp = () => location.replace("/");
 const token = location.hash.slice(1);
+const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
 
 async function hashToken(): Promise<string> {
   const hash = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(token));
@@ -33,10 +36,37 @@ async function accept(): Promise<void> {
   // A browser that was invited by an older node doesn't know its link, and so waits for the answer.
   const isKnown = isStored && localStorage.getItem(ACCEPTED);
   const timer = isKnown ? setTimeout(openApp, PATIENCE_MS) : undefined;
-  const init = { method: "POST", headers: { authorization: `Bearer ${token}` }, keepalive: true };
+  const init = { method: "POST", headers, keepalive: true };
   const answer = await fetch(location.pathname, init).catch(() => undefined);
   clearTimeout(timer);
   if (!answer || answer.status >= 500) return isStored ? openApp() : say(AWAY);
+  return answer.status === NEEDS_NAME ? askForName() : enter(answer);
+}
+
+function askForName(): void {
+  const form = document.querySelector("form");
+  const input = form?.querySelector("input");
+  const button = form?.querySelector("button");
+  if (!form || !input || !button) return;
+  say("Choose the name that the others in this app will see.");
+  form.hidden = false;
+  input.focus();
+  form.onsubmit = async (event) => {
+    event.preventDefault();
+    // Each request would use up one of the link's places.
+    button.disabled = true;
+    const body = toJson({ name: input.value.trim() });
+    const answer = await fetch("/_aether/sign-up", { method: "POST", headers, body }).catch(
+      () => {},
+    );
+    if (answer) await enter(answer).catch(() => say(AWAY));
+    else say(AWAY);
+    button.disabled = Boolean(answer?.ok);
+  };
+}
+
+/** Opens the app, or says why the node has refused. */
+async function enter(answer: Response): Promise<void> {
   if (!answer.ok) return say(((await answer.json()) as Problem).detail);
   await hashToken()
     .then((hash) => localStorage.setItem(ACCEPTED, hash))

@@ -1,5 +1,6 @@
 // The worker's requests to the node. On a silent link only the first request of a page waits.
 
+import { paced } from "../../src/backoff.js";
 import { within } from "../../src/util.js";
 
 /** How long the node may take before a stored release or file is used. */
@@ -15,7 +16,7 @@ export const unlessSilent = (patience: number) => (waited >= patience ? 0 : pati
 
 export async function ask(url: string, init?: RequestInit): Promise<Response> {
   try {
-    return await fetch(url, { redirect: "manual", ...init });
+    return await paced(() => fetch(url, { redirect: "manual", ...init }));
   } finally {
     waited = 0;
   }

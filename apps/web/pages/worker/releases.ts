@@ -14,6 +14,9 @@ import { storage } from "./scope.js";
 export const VERSION = "aether-version";
 const CACHE = "aether releases";
 const CURRENT = "worker/current";
+/** The node's latest policy for pages. It changes with the app's grants, and not with its files. */
+const POLICY = "worker/policy";
+const POLICY_HEADER = "content-security-policy";
 const LISTINGS = "worker/version/";
 const LISTING_MS = 20_000;
 const FILE_MS = 240_000;
@@ -64,6 +67,8 @@ export async function findStored({ version }: Listing, file: AppFile, range?: st
   const headers = new Headers(stored.headers);
   headers.set(VERSION, version);
   headers.set("server-timing", `aether;desc=${version}, stored`);
+  const policy = await storage.get<string>(POLICY);
+  if (policy) headers.set(POLICY_HEADER, policy);
   headers.delete("content-encoding");
   headers.set("content-length", `${file.size}`);
   if (range) return withRange(await stored.blob(), headers, range);
@@ -82,6 +87,7 @@ export const synchronize = coalesce(() =>
     const answer = await askForListing();
     if (answer.status === 403) return forgetAll();
     if (!answer.ok && answer.status !== 404) return;
+    await keepPolicy(answer).catch(console.warn);
     const listing = answer.ok ? ((await answer.json()) as Listing) : undefined;
     await keepInvitePage().catch(console.warn);
     if (listing && !listing.is_draft) await switchTo(listing);
@@ -89,6 +95,11 @@ export const synchronize = coalesce(() =>
     await free();
   }),
 );
+
+async function keepPolicy({ headers }: Response): Promise<void> {
+  const policy = headers.get(POLICY_HEADER) ?? undefined;
+  if (policy !== (await storage.get(POLICY))) await storage.write([[POLICY, policy]]);
+}
 
 async function switchTo(listing: Listing): Promise<void> {
   const { version } = listing;

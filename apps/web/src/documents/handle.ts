@@ -22,6 +22,9 @@ export function linkOf<T>(handle: DocHandle<T>): Link {
 export function checkWritable(space: SpaceAccess): void {
   if (space.context.closed.aborted) throw new NodeError(0, "the client is closed: connect again");
   if (mayWrite(space)) return;
+  if (space.context.session().visitor) {
+    throw new NodeError(403, "the public can't edit documents: ask the host for an invite");
+  }
   throw new NodeError(
     403,
     `this app may not write to the space ${space.grant.name}: ask for a grant`,

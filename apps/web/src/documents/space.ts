@@ -1,4 +1,5 @@
 import type { Context, Grant } from "../types.js";
+import { isFromOlderNode } from "../users.js";
 import { path } from "../util.js";
 import type { Address } from "./address.js";
 
@@ -16,7 +17,8 @@ export const routeOf = ({ grant }: SpaceAccess, { name, template }: Address, end
   path`/v1/spaces/${grant.id}/documents/${name}/${end}?template=${template}`;
 
 export const mayWrite = ({ context, grant }: SpaceAccess) =>
+  !context.session().visitor &&
   context.session().grants.some(({ id, write }) => id === grant.id && write);
 
 /** Whether the node is of a release without lasting lanes, snapshots and authors. */
-export const isOlderNode = ({ context }: SpaceAccess) => !context.session().user;
+export const isOlderNode = ({ context }: SpaceAccess) => isFromOlderNode(context.session());

@@ -5,13 +5,13 @@
 
 import { fatesOf } from "../kept/replay.js";
 import { KeptStore } from "../kept/store.js";
-import { INVALID, mapPath, positionOf } from "../outbox.js";
+import { isRefused, mapPath, positionOf } from "../outbox.js";
 import type { News, Receipted, Sender, Write } from "../outbox.js";
 import type { ClientContext } from "../session.js";
-import { NodeError } from "../types.js";
+import { NodeError, TOO_FAST } from "../types.js";
 import { lookUp, tagOf, type Row } from "./rows.js";
 import { UPLOADS, contentOf, removalOf, uploadsOf, type FileStore } from "./store.js";
-import { transfer } from "./transfer.js";
+import { OTHER_USER, transfer } from "./transfer.js";
 
 const MAX_KEPT = 2000;
 
@@ -33,13 +33,14 @@ export function fileSender(
       return ["acknowledged", [{ ...write, value }]];
     } catch (error) {
       const { status, message } = error as NodeError;
-      if (!INVALID.includes(status)) {
+      if (!(await isRefused(context, write, error as NodeError))) {
         const isTooOld = status === 404 && !context.session().user;
         const reason = isTooOld ? "upgrade the node, which takes no files yet" : message;
         throw new NodeError(status, `the file "${write.key}" waits in this browser: ${reason}`);
       }
       const cause = { ...keyOf(write), content };
-      warn(new Error(`the node refused the file "${write.key}": ${message}`, { cause }));
+      const refusal = new NodeError(status, `the node refused the file "${write.key}": ${message}`);
+      warn(Object.assign(refusal, { cause }));
       return ["dropped", [write]];
     }
   };
@@ -59,10 +60,10 @@ export function fileSender(
       if (replaced.length) await remove(["dropped", replaced]);
       // Deletions and small files go first, and a file that doesn't fit holds up no other.
       const size = ({ value }: Write) => (value as Row | undefined)?.size ?? -1;
-      const errors: unknown[] = [];
+      const errors: NodeError[] = [];
       for (const write of [...latest.values()].sort((a, b) => size(a) - size(b))) {
-        if (!routes.online.get()) break;
-        await settle(write).then(remove, (error) => errors.push(error));
+        if (!routes.online.get() || errors.at(-1)?.status === TOO_FAST) break;
+        await settle(write).then(remove, (error: NodeError) => errors.push(error));
       }
       if (errors.length) throw errors[0];
     },
@@ -108,7 +109,7 @@ async function send(context: ClientContext, { store, kept }: Stores, write: Writ
   const sending = transfer<Row>(context, key, content);
   const { body, receipt } = await sending.catch(async (error: NodeError) => {
     // This attempt is known not to count.
-    if (error.status === 403 || error.status === 507) await mark(earlier);
+    if ([403, OTHER_USER, TOO_FAST, 507].includes(error.status)) await mark(earlier);
     throw error;
   });
   const row = body && { id: body.id, size: body.size, media_type: body.media_type };

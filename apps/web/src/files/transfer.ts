@@ -5,6 +5,8 @@ import { fileAddress } from "./read.js";
 import type { FileKey } from "./store.js";
 
 export const RECEIPT = "aether-receipt";
+/** The status of a request whose `aether-user` isn't the cookie's, which any tab may change. */
+export const OTHER_USER = 412;
 
 /** Puts a file, or deletes it if there is no content. Returns the node's answer and its receipt. */
 export async function transfer<T>(
@@ -14,6 +16,8 @@ export async function transfer<T>(
   headers?: Record<string, string>,
 ) {
   const { route } = fileAddress(findGrant(context.session(), "space", file.space), file.name);
+  const { user } = context.session();
+  if (user?.is_guest) headers = { ...headers, "aether-user": encodeURIComponent(user.id) };
   const { online, isConnecting } = context.routes;
   // An upload may take any time, so it is the socket that notices a dead link.
   const ending = new AbortController();

@@ -4,9 +4,9 @@
 // found marked may have arrived, so the node is told to skip the keys that have changed since.
 
 import { KeptStore } from "../kept/store.js";
-import { INVALID, mapPath, positionOf } from "../outbox.js";
+import { isRefused, mapPath, positionOf } from "../outbox.js";
 import type { News, Receipted, Sender, Write } from "../outbox.js";
-import type { Context, NodeError } from "../types.js";
+import { NodeError, type Context } from "../types.js";
 
 export const WRITES = "write/";
 const MAX_BATCH = 200;
@@ -39,6 +39,16 @@ export function mapSender(context: Context, warn: (error: Error) => void): Sende
   };
 }
 
+function halve<T>(all: T[]): T[][] {
+  return [all.slice(0, all.length >> 1), all.slice(all.length >> 1)];
+}
+
+/** Halves a batch so that a key's writes stay together, since the node would skip the later. */
+function splitByKey(batch: Write[]): Write[][] {
+  const halves = halve([...new Set(batch.map(({ key }) => key))]);
+  return halves.map((keys) => batch.filter(({ key }) => keys.includes(key)));
+}
+
 /** Sends writes to one map. Either none of them is marked, or all have the same mark. */
 async function send(
   kept: KeptStore,
@@ -65,13 +75,17 @@ async function send(
   try {
     answer = await routes.call<Receipted>("POST", `${mapPath(first)}?receipt=true${query}`, body);
   } catch (error) {
-    if (!INVALID.includes((error as NodeError).status)) throw error;
-    if (batch.length > 1) {
-      await mark();
-      for (const write of batch) await send(kept, [write], announce, warn);
+    const { status, message } = error as NodeError;
+    if (!(await isRefused(context, first, error as NodeError))) throw error;
+    // A repeated batch may have arrived before, so its parts keep their mark.
+    const parts = query ? splitByKey(batch) : halve(batch);
+    if (parts.every((part) => part.length)) {
+      if (!query) await mark();
+      for (const part of parts) await send(kept, part, announce, warn);
       return;
     }
-    warn(new Error(`the node refused "${first.key}": ${error}`, { cause: first }));
+    const refusal = new NodeError(status, `the node refused "${first.key}": ${message}`);
+    queueMicrotask(() => warn(Object.assign(refusal, { cause: batch.at(-1) })));
     await storage.write(removal);
     return announce(["dropped", batch]);
   }
