@@ -6,21 +6,25 @@ import { Backoff } from "../backoff.js";
 import { hash } from "../ledger/blake3.js";
 import { toUtf8 } from "../ledger/bytes.js";
 import { live, stopAll, viewOf, type Live, type Stop } from "../live.js";
-import { isAt, mapPath, type Outbox, type Place } from "../outbox.js";
+import { isAt, type Outbox } from "../outbox.js";
 import type { Context, NodeError, User } from "../types.js";
+import { isFromOlderNode } from "../users.js";
 import { coalesce, path, toBase64 } from "../util.js";
-import type { Copy } from "./copy.js";
-import { checksumOf, isSameCursor, type Cursor, type StoredCursor } from "./cursor.js";
+import type { Copy, Get } from "./copy.js";
+import { changesSince, checksumOf, cursorRow, type Cursor, type StoredCursor } from "./cursor.js";
 import { snapshotsOf } from "./values.js";
 
 const MAX_KEYS = 1000;
 
 interface Source {
-  place: Place;
   copy: Copy;
   outbox: Outbox;
-  /** The map's changes. The copy follows the node while something subscribes. */
-  changes: Live<unknown>;
+  /** Returns the page's unsent values. */
+  unsent(this: void): ReadonlyMap<string, unknown>;
+  /** Returns the entries that are shown. */
+  current(this: void): ReadonlyMap<string, unknown>;
+  /** What the stored rows start with. */
+  prefix: string;
 }
 
 interface Byline {
@@ -30,9 +34,9 @@ interface Byline {
   value?: unknown;
 }
 
-export function openAuthors(context: Context, source: Source): Live<ReadonlyMap<string, User>> {
+export function openAuthors(source: Source): Live<ReadonlyMap<string, User>> {
   let authors: Authors | undefined;
-  const open = (): Authors => (authors ??= new Authors(context, source, () => notify(null)));
+  const open = (): Authors => (authors ??= new Authors(source, () => notify(null)));
   const [changes, notify] = live(null, () => open().follow());
   const snapshot = snapshotsOf(() => open().current());
   return viewOf(changes, snapshot);
@@ -68,10 +72,10 @@ class Authors {
   #state: "stopped" | "connected" | "following" = "stopped";
   #view?: Map<string, User>;
 
-  constructor(context: Context, source: Source, notify: () => void) {
-    this.#context = context;
+  constructor(source: Source, notify: () => void) {
+    this.#context = source.copy.context;
     this.#source = source;
-    this.#prefix = `authors${mapPath(source.place)}/`;
+    this.#prefix = source.prefix;
     this.#changed = () => {
       this.#view = undefined;
       notify();
@@ -83,7 +87,7 @@ class Authors {
     const { storage } = this.#context;
     const [stored, cursor] = await Promise.all([
       storage.list<Byline>(this.#prefix),
-      storage.get<StoredCursor>(`cursor/${this.#prefix}`),
+      storage.get<StoredCursor>(cursorRow(this.#prefix)),
     ]);
     for (const [row, byline] of stored) this.#replace(row.slice(this.#prefix.length), byline);
     if (cursor?.checksum === this.#checksum) this.#cursor = cursor;
@@ -99,22 +103,18 @@ class Authors {
 
   current(): Map<string, User> {
     if (this.#view) return this.#view;
-    const { place, copy, outbox } = this.#source;
-    const all = new Map<string, User>();
-    for (const [key, value] of copy.values) {
-      const author = this.#userOf(key, value);
-      if (author) all.set(key, author);
-    }
+    const unsent = this.#source.unsent();
     const { user } = this.#context.session();
-    for (const { key, value } of [...outbox.writes.values()].filter(isAt(place))) {
-      if (user && value !== undefined) all.set(key, user);
-      else all.delete(key);
+    const all = new Map<string, User>();
+    for (const [key, value] of this.#source.current()) {
+      const author = unsent.has(key) ? user : this.#userOf(key, value);
+      if (author) all.set(key, author);
     }
     return (this.#view = all);
   }
 
   follow(): Stop {
-    const { copy, changes } = this.#source;
+    const { copy } = this.#source;
     const ask = coalesce(() => this.#ask());
     const doubt = (keys: Iterable<string>) => {
       for (const key of keys) this.#stale.add(key);
@@ -128,7 +128,7 @@ class Authors {
     };
     queueMicrotask(this.#changed);
     return stopAll([
-      changes.subscribe(mapChanged),
+      copy.changes.subscribe(mapChanged),
       copy.touched.subscribe(() => doubt(copy.touched.get())),
       this.#context.routes.online.watch(() => {
         this.#state = "connected";
@@ -143,13 +143,13 @@ class Authors {
 
   /** Keeps the author of the writes that have just left the outbox. */
   #noteOwnWrites(): void {
-    const { place, outbox } = this.#source;
+    const { copy, outbox } = this.#source;
     const [kind, writes] = outbox.news.get();
     if (kind !== "acknowledged") return;
     const { user } = this.#context.session();
     // If somebody has overwritten one already, the node's answer about that must stay.
-    const own = writes.filter(isAt(place)).filter(({ key, value }) => {
-      const shown = this.#source.copy.values.get(key);
+    const own = writes.filter(isAt(copy.place)).filter(({ key, value }) => {
+      const shown = copy.values.get(key);
       return digestOf([shown]) === digestOf([value]);
     });
     this.#note(own.map(({ key, value }) => [key, value, user]));
@@ -162,12 +162,20 @@ class Authors {
   }
 
   /** Marks the keys whose authors may have changed while the page didn't follow them. */
-  #doubtMissed(): void {
+  async #doubtMissed(): Promise<void> {
     const { copy } = this.#source;
     this.#state = "following";
-    if (!isSameCursor(this.#cursor, copy.cursor)) return this.#doubtAll();
+    if (!this.#cursor) return this.#doubtAll();
+    const get: Get = (route) => this.#context.routes.call("GET", route);
+    const { changes } = await changesSince(get, copy.place, this.#cursor).catch((error) => {
+      if (this.#state === "following") this.#state = "connected";
+      throw error;
+    });
+    if (!changes) return this.#doubtAll();
+    for (const { key } of changes) this.#stale.add(key);
     const sampled = new Set<string>();
     for (const [key, value] of copy.values) {
+      if (this.#stale.has(key)) continue;
       const user = JSON.stringify(this.#userOf(key, value));
       if (sampled.has(user)) continue;
       this.#stale.add(key);
@@ -180,27 +188,36 @@ class Authors {
   async #ask(): Promise<void> {
     const { routes, session } = this.#context;
     await this.#restored;
-    while (this.#state !== "stopped" && this.#source.copy.isCurrent && session().user) {
-      if (this.#state === "connected") this.#doubtMissed();
-      if (!this.#stale.size) return this.#moveCursor();
-      const keys = [...this.#stale].slice(0, MAX_KEYS);
-      for (const key of keys) this.#stale.delete(key);
+    while (
+      this.#state !== "stopped" &&
+      this.#source.copy.isCurrent &&
+      !isFromOlderNode(session())
+    ) {
       try {
-        await this.#askAbout(keys);
+        if (this.#state === "connected") await this.#doubtMissed();
+        else if (this.#stale.size) await this.#askAboutStale();
+        else return this.#moveCursor();
       } catch (error) {
-        for (const key of keys) this.#stale.add(key);
         if (!(error as NodeError).isTemporary) throw error;
         if (routes.online.get()) await this.#backoff.pause();
       }
     }
   }
 
-  async #askAbout(keys: string[]): Promise<void> {
-    const { place, copy } = this.#source;
+  async #askAboutStale(): Promise<void> {
+    const { place, values: all } = this.#source.copy;
+    const keys = [...this.#stale].slice(0, MAX_KEYS);
+    for (const key of keys) this.#stale.delete(key);
+    const values = keys.map((key) => all.get(key));
+    const body = { map: place.map, keys: keys.filter((key) => all.has(key)) };
     const route = path`/v1/spaces/${place.space}/authors`;
-    const values = keys.map((key) => copy.values.get(key));
-    const body = { map: place.map, keys };
-    const found = await this.#context.routes.call<Record<string, User>>("POST", route, body);
+    let found: Record<string, User> = {};
+    try {
+      if (body.keys.length) found = await this.#context.routes.call("POST", route, body);
+    } catch (error) {
+      for (const key of keys) this.#stale.add(key);
+      throw error;
+    }
     const users = new Map(Object.entries(found));
     const isRenamed = (key: string) =>
       JSON.stringify(users.get(key)) !== JSON.stringify(this.#bylines.get(key)?.user);
@@ -211,16 +228,19 @@ class Authors {
 
   #moveCursor(): void {
     const { cursor } = this.#source.copy;
-    if (!cursor || isSameCursor(cursor, this.#cursor)) return;
+    if (!cursor || cursor === this.#cursor) return;
     this.#cursor = cursor;
-    const stored: StoredCursor = { ...cursor, checksum: this.#checksum };
-    this.#context.storage.write([[`cursor/${this.#prefix}`, stored]]).catch(console.warn);
+    this.#store([]);
+  }
+
+  #store(rows: [string, unknown][]): void {
+    const cursor = this.#cursor && { ...this.#cursor, checksum: this.#checksum };
+    this.#context.storage.write([...rows, [cursorRow(this.#prefix), cursor]]).catch(console.warn);
   }
 
   #replace(key: string, byline?: Byline): void {
     const before = textOf(this.#bylines.get(key));
     this.#checksum ^= checksumOf(key, before) ^ checksumOf(key, textOf(byline));
-    this.#cursor = undefined;
     if (byline) this.#bylines.set(key, byline);
     else this.#bylines.delete(key);
   }
@@ -233,6 +253,6 @@ class Authors {
       this.#replace(key, byline && { ...byline, value });
       rows.push([this.#prefix + key, byline]);
     }
-    if (rows.length) this.#context.storage.write(rows).catch(console.warn);
+    if (rows.length) this.#store(rows);
   }
 }

@@ -1,11 +1,36 @@
+// What the node has said of a map, or of a range of it.
+//
+// Each connection opens a new watch, and then reads what the copy has missed. A key that changes
+// during a read is left to its events, since the answer may be older than they are.
+
 import { Backoff } from "../backoff.js";
-import { live, stopAll, type Live, type Stop } from "../live.js";
-import { mapPath, type Place } from "../outbox.js";
+import { live, type Live, type Stop } from "../live.js";
+import type { Place } from "../outbox.js";
 import type { ClientContext } from "../session.js";
 import { MAX_PATIENCE_MS } from "../silence.js";
-import type { NodeError } from "../types.js";
+import { NodeError } from "../types.js";
 import { path } from "../util.js";
-import { checksumOf, isSameCursor, type Cursor, type StoredCursor } from "./cursor.js";
+import type { Cursor } from "./cursor.js";
+
+/**
+ * Whose values a map shows:
+ *
+ * - `loading`: the stored ones, if any, while it waits for the node.
+ * - `current`: the node's.
+ * - `offline`: the stored ones, if any, since the node is away or silent.
+ * - `refused`: the stored ones, if any, since the node refuses to show the map.
+ */
+export type MapStatus = "loading" | "current" | "offline" | "refused";
+
+export type Get = <T>(route: string) => Promise<T>;
+
+/** The result of a read. */
+export interface Found {
+  /** A removed key has the value `undefined`. */
+  entries: Map<string, unknown>;
+  /** Called if the read still counts, before the entries are taken. */
+  accept(): void;
+}
 
 interface Change {
   event: string;
@@ -14,189 +39,203 @@ interface Change {
   position?: number;
 }
 
-/**
- * What the node has said of a map. It is stored, to be shown while offline, and isn't fetched again
- * while the space's log ends at its cursor. An older cursor is of no use: the node tells neither of
- * revoked writes behind it, nor when a watch has caught up.
- */
-export class Copy {
+/** The time from the start of a watch, or from a rebuild, to the next. */
+interface Round {
+  /** How far the watch has come. */
+  position: number;
+  isLoaded: boolean;
+  /** While a read is under way, the keys that have changed since it began. */
+  changed?: Set<string>;
+}
+
+export abstract class Copy {
   readonly values = new Map<string, unknown>();
   /** The keys that the node has last spoken of, also if their values are as before. */
   readonly touched: Live<string[]>;
+  /** Changes with the values and the status. The copy follows the node while it is subscribed. */
+  readonly changes: Live<unknown>;
+  /** Counts the changes. */
+  version = 0;
   refusal?: NodeError;
-  /** The position at which the node had these values, if that is known. */
+  /** The values include all changes up to here, if that is known. */
   cursor?: Cursor;
+  /** Whether this browser has a copy, which may be an empty one. */
+  protected isKnown = false;
+  protected round?: Round;
+  /** The position at which the watch began, and that of each key's last event since. */
+  protected begunAt = 0;
+  readonly #heard = new Map<string, number>();
   readonly #touch: (keys: string[]) => void;
-  readonly #context: ClientContext;
-  readonly #place: Place;
-  readonly #changed: () => void;
-  readonly #prefix: string;
-  readonly #restored: Promise<void>;
+  readonly #notify: (value: null) => void;
   readonly #backoff = new Backoff();
-  /** The position of the last load, and of each key's last event since. */
-  #loadedAt = 0;
-  #heard = new Map<string, number>();
-  /** How far the watch has come. A resumed watch has no run, since it may have missed a rebuild. */
-  #watch: { run?: string; position: number } = { position: 0 };
-  #checksum = 0;
-  #unsaved = new Map<string, unknown>();
+  readonly #restored: Promise<void>;
   #isRestored = false;
-  #isLoaded = false;
-  /** Whether this browser has a copy, which may be that of an empty map. */
-  #isKnown = false;
+  #isSaveDue = false;
 
-  constructor(context: ClientContext, place: Place, changed: () => void) {
-    this.#context = context;
-    this.#place = place;
-    this.#changed = changed;
-    this.#prefix = `${mapPath(place)}/`;
+  constructor(
+    readonly context: ClientContext,
+    readonly place: Place,
+  ) {
     [this.touched, this.#touch] = live<string[]>([]);
-    this.#restored = this.#restore();
+    [this.changes, this.#notify] = live(null, () => this.#follow());
+    // The subclass's constructor must have run.
+    this.#restored = Promise.resolve().then(async () => {
+      await this.restore().catch(console.warn);
+      this.#isRestored = true;
+      this.changed();
+    });
   }
 
-  /** Whether the values are the node's, or there is no use in waiting for those. */
-  get isReady(): boolean {
-    const { online, isConnecting, isSilent } = this.#context.routes;
-    if (this.isCurrent) return true;
-    const isAway = !online.get() && !isConnecting.get();
-    return this.#isRestored && (isAway || (isSilent.get() && this.#isKnown));
+  /** Returns the values to show, in order and with the page's unsent writes. */
+  abstract show(unsent: ReadonlyMap<string, unknown>): Map<string, unknown>;
+  protected abstract restore(): Promise<void>;
+  /** Reads what the copy lacks. The first read of a round must find all that was missed. */
+  protected abstract read(get: Get, isFirst: boolean): Promise<Found>;
+  /** Changes a key, and returns whether the copy covers it. */
+  protected abstract set(key: string, value: unknown): boolean;
+  protected abstract save(): void;
+
+  /** Whether a loaded copy needs another read. */
+  protected needsMore(): boolean {
+    return false;
   }
 
+  /** Whether the values are the node's, as far as they go. */
   get isCurrent(): boolean {
-    return this.#isLoaded && this.#context.routes.online.get();
+    return Boolean(this.round?.isLoaded) && this.context.routes.online.get();
   }
 
-  async #restore(): Promise<void> {
-    const { storage } = this.#context;
-    const [stored, wasLoaded, cursor] = await Promise.all([
-      storage.list(this.#prefix),
-      storage.get<true>(`loaded${this.#prefix}`),
-      storage.get<StoredCursor>(`cursor${this.#prefix}`),
-    ]);
-    for (const [row, value] of stored) {
-      const key = row.slice(this.#prefix.length);
-      if (!this.#heard.has(key)) this.#replace(key, value);
-    }
-    if (cursor?.checksum === this.#checksum) this.cursor = cursor;
-    this.#isKnown = wasLoaded ?? stored.length > 0;
-    this.#isRestored = true;
-    this.#changed();
+  status(isComplete = true): MapStatus {
+    const { online, isConnecting, isSilent } = this.context.routes;
+    if (this.refusal) return "refused";
+    if (this.isCurrent && isComplete) return "current";
+    const isAway = !online.get() && !isConnecting.get();
+    return this.#isRestored && (isAway || (isSilent.get() && this.isKnown)) ? "offline" : "loading";
+  }
+
+  changed(): void {
+    this.version++;
+    this.#notify(null);
+  }
+
+  /** Called when the outbox's writes to this map have changed. */
+  unsentChanged(): void {
+    this.changed();
   }
 
   /** Takes an acknowledged write whose event, after this position, is still to come. */
   expect(key: string, value: unknown, position: number): void {
-    if ((this.#heard.get(key) ?? this.#loadedAt) <= position) this.#set(key, value);
+    if (!this.#isRestored) void this.#restored.then(() => this.expect(key, value, position));
+    else if ((this.#heard.get(key) ?? this.begunAt) <= position) this.#change(key, value);
   }
 
-  follow(): Stop {
-    const { routes, session } = this.#context;
-    const { space, map } = this.#place;
-    this.#isLoaded = false;
+  #change(key: string, value: unknown): boolean {
+    this.round?.changed?.add(key);
+    const isCovered = this.set(key, value);
+    if (isCovered) this.saveSoon();
+    return isCovered;
+  }
+
+  /** A burst of changes is stored and shown together. */
+  protected saveSoon(): void {
+    if (this.#isSaveDue) return;
+    this.#isSaveDue = true;
+    setTimeout(() => {
+      this.#isSaveDue = false;
+      this.save();
+      void this.catchUp();
+      this.changed();
+    }, this.values.size / 100);
+  }
+
+  #follow(): Stop {
+    const { routes } = this.context;
+    let stopWatch: Stop | undefined;
+    let isStopped = false;
     this.refusal = undefined;
-    const stopOnline = routes.online.subscribe(this.#changed);
-    const stopWatch = routes.watch<Change>(path`/v1/spaces/${space}/events/${map}`, {
-      opened: (isResumed) => {
-        this.#isLoaded &&= isResumed;
-        this.#watch.run = isResumed ? undefined : session().run;
-        this.refusal = undefined;
-      },
-      event: ({ event, key, value, position = Infinity }, cursor) => {
-        this.#watch.position = Number(cursor);
-        if (key !== undefined) {
-          this.#heard.set(key, position);
-          this.#set(key, value);
-          this.#moveCursor();
-          this.#touch([key]);
-        } else if (event === "begun" && this.#watch.run) {
-          void this.#load(position, { run: this.#watch.run, position });
-        } else if (event === "rebuilt" || !this.#isLoaded) {
-          void this.#load(position);
-        }
-      },
+    // A resumed watch would replay all events since the break, and yet miss a rebuild.
+    const restart = () => {
+      if (isStopped || !this.#isRestored) return;
+      stopWatch?.();
+      this.round = undefined;
+      stopWatch = routes.online.get() ? this.#watch() : undefined;
+      this.changed();
+    };
+    const stopOnline = routes.online.subscribe(restart);
+    void this.#restored.then(() => stopWatch ?? restart());
+    return () => {
+      isStopped = true;
+      stopOnline();
+      stopWatch?.();
+      this.round = undefined;
+    };
+  }
+
+  #watch(): Stop {
+    const { space, map } = this.place;
+    return this.context.routes.watch<Change>(path`/v1/spaces/${space}/events/${map}`, {
+      event: (change, cursor) => this.#hear(change, Number(cursor)),
       failed: (error) => {
         this.refusal = error;
-        this.#changed();
+        this.changed();
       },
     });
-    return stopAll([stopOnline, stopWatch]);
   }
 
-  /**
-   * Reads all pages, unless the copy is at the `end` of the log. A key that has an event meanwhile
-   * is left to its events.
-   */
-  async #load(position: number, end?: Cursor): Promise<void> {
-    type Page = { entries: { key: string; value: unknown }[]; next: string | null };
-    const heard = (this.#heard = new Map());
-    this.#loadedAt = position;
-    this.#isLoaded = false;
-    await this.#restored;
-    if (heard !== this.#heard) return;
-    if (isSameCursor(this.cursor, end)) return this.#loaded([]);
-    this.#moveCursor();
-    const all = new Map<string, unknown>([...this.values.keys()].map((key) => [key, undefined]));
-    try {
-      for (let query = "?limit=1000"; query;) {
-        if (this.#context.routes.online.get()) this.#context.routes.expectAnswer(MAX_PATIENCE_MS);
-        const page = await this.#context.routes.call<Page>("GET", mapPath(this.#place) + query);
-        for (const { key, value } of page.entries) all.set(key, value);
-        query = page.next === null ? "" : path`?limit=1000&after=${page.next}`;
-      }
-    } catch (error) {
-      // After a break, the watch loads again.
-      if ((error as NodeError).status < 500 || heard !== this.#heard) return;
-      await this.#backoff.pause();
-      if (heard === this.#heard) void this.#load(Infinity);
+  #hear({ event, key, value, position = Infinity }: Change, cursor: number): void {
+    if (key !== undefined) {
+      if (this.round) this.round.position = cursor;
+      if (this.round?.isLoaded) this.cursor &&= { ...this.cursor, position: cursor };
+      this.#heard.set(key, position);
+      if (this.#change(key, value)) this.#touch([key]);
       return;
     }
-    if (heard !== this.#heard) return;
-    for (const [key, value] of all) if (!heard.has(key)) this.#set(key, value);
-    this.#loaded([...all.keys()]);
+    if (event === "begun") {
+      this.#heard.clear();
+      this.begunAt = position;
+    } else if (event === "rebuilt") {
+      this.cursor = undefined;
+    } else {
+      return;
+    }
+    this.round = { position: cursor, isLoaded: false };
+    this.refusal = undefined;
+    void this.catchUp();
+    this.saveSoon();
   }
 
-  #loaded(keys: string[]): void {
-    if (!this.#isKnown) this.#store(`loaded${this.#prefix}`, true);
-    this.#isLoaded = this.#isKnown = true;
-    this.#moveCursor();
-    this.#touch(keys);
-    this.#changed();
+  protected async catchUp(): Promise<void> {
+    const { round } = this;
+    if (!round || round.changed) return;
+    while (round === this.round && !this.refusal && (!round.isLoaded || this.needsMore())) {
+      try {
+        await this.#readOnce(round);
+      } catch (caught) {
+        if (round !== this.round) return;
+        const error = caught as NodeError;
+        if (error.isTemporary) await this.#backoff.pause();
+        else this.refusal = error;
+      }
+      round.changed = undefined;
+      this.saveSoon();
+    }
   }
 
-  /** Moves the cursor to where the watch is, or removes it while the values may be others. */
-  #moveCursor(): void {
-    const { run, position } = this.#watch;
-    const cursor = this.#isLoaded && run ? { run, position } : undefined;
-    if (cursor === this.cursor || isSameCursor(cursor, this.cursor)) return;
-    this.cursor = cursor;
-    this.#store(`cursor${this.#prefix}`, cursor && { ...cursor, checksum: this.#checksum });
-  }
-
-  /** Changes a key. A burst of changes is shown and stored together. */
-  #set(key: string, value: unknown): void {
-    if (this.#replace(key, value)) this.#store(this.#prefix + key, value);
-  }
-
-  /** Changes a key in memory, and returns whether its value was another. */
-  #replace(key: string, value: unknown): boolean {
-    const before = JSON.stringify(this.values.get(key));
-    const after = JSON.stringify(value);
-    if (before === after) return false;
-    if (value === undefined) this.values.delete(key);
-    else this.values.set(key, value);
-    this.#checksum ^= checksumOf(key, before) ^ checksumOf(key, after);
-    this.cursor = undefined;
-    return true;
-  }
-
-  #store(row: string, value: unknown): void {
-    if (!this.#unsaved.size) setTimeout(() => this.#save(), this.values.size / 100);
-    this.#unsaved.set(row, value);
-  }
-
-  #save(): void {
-    // The node has it all, so a full browser loses nothing.
-    this.#context.storage.write([...this.#unsaved]).catch(console.warn);
-    this.#unsaved.clear();
-    this.#changed();
+  async #readOnce(round: Round): Promise<void> {
+    const { routes } = this.context;
+    const changed = (round.changed = new Set());
+    const get: Get = async <T>(route: string) => {
+      routes.expectAnswer(MAX_PATIENCE_MS);
+      const answer = await routes.call<T>("GET", route);
+      if (round !== this.round) throw new NodeError(0, "the watch has ended");
+      return answer;
+    };
+    const { entries, accept } = await this.read(get, !round.isLoaded);
+    if (round !== this.round) return;
+    accept();
+    round.isLoaded = this.isKnown = true;
+    const keys = [...entries.keys()];
+    this.#touch(keys.filter((key) => changed.has(key) || this.set(key, entries.get(key))));
+    this.changed();
   }
 }

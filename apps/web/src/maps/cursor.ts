@@ -1,16 +1,38 @@
 // Says up to where stored rows are the node's. Tabs write the same rows, each at its own pace, and
 // a write may fail. So a cursor is stored with a checksum of the rows, and counts only if that fits.
 
-/** A position in a space's log. A restore reuses positions, so they hold for one run of a node. */
+import type { Place } from "../outbox.js";
+import type { NodeError } from "../types.js";
+import { path } from "../util.js";
+import type { Get } from "./copy.js";
+
+/** A position in a space's log. The epoch changes when the node restarts or rebuilds the maps. */
 export interface Cursor {
-  run: string;
+  epoch: string;
   position: number;
 }
 
 export type StoredCursor = Cursor & { checksum: number };
 
-export const isSameCursor = (one?: Cursor, other?: Cursor) =>
-  one !== undefined && one.run === other?.run && one.position === other.position;
+/** Returns the row of the cursor for some rows. Earlier releases have theirs under `cursor`. */
+export const cursorRow = (prefix: string) => `position of ${prefix}`;
+
+interface Changes {
+  /** An older node has none. */
+  epoch?: string;
+  /** The changed keys with their present values, or `null` if any key may have changed. */
+  changes: { key: string; value?: unknown }[] | null;
+}
+
+export async function changesSince(get: Get, { space, map }: Place, cursor?: Cursor) {
+  const query = cursor ? path`?epoch=${cursor.epoch}&after=${cursor.position}` : "";
+  return get<Changes>(path`/v1/spaces/${space}/changes/${map}` + query).catch(
+    (error: NodeError): Changes => {
+      if (error.status !== 403 && error.status !== 404) throw error;
+      return { changes: null };
+    },
+  );
+}
 
 /** Returns a row's share of a checksum, which is the XOR of all shares. A missing row has none. */
 export function checksumOf(key: string, json: string | undefined): number {
