@@ -42,6 +42,35 @@ const untilReviewed = ({ storage, space }) =>
     return (await storage.list("kept/")).every(([, write]) => write.run === run);
   });
 
+/** Waits until a page has reviewed its writes, and returns the ones that it asks about. */
+const untilAsked = ({ storage, space, lost }) =>
+  eventually(async () => {
+    const { run } = space("s").context.session();
+    const open = (await storage.list("kept/")).filter(([, write]) => write.run !== run);
+    return open.length === lost.get().length && lost.get();
+  });
+
+test("a key that may have been deleted returns only on request", async (t) => {
+  const node = await startSpace(t);
+  const open = await invite(t, node, "ben");
+  const before = await open();
+  await write(before, { edited: "1", removed: "1" });
+  const restore = await backUp(node);
+  await write(before, { edited: "2", removed: undefined, unseen: "2" });
+  before.close();
+  for (const place of ["maps/m", "attachments"]) {
+    await fetch(`${node.api}/v1/spaces/s/${place}/unseen`, { method: "DELETE" });
+  }
+  await restore();
+  await node.start();
+  const ben = await open();
+  assert.deepEqual(
+    (await untilAsked(ben)).map(({ key }) => key),
+    ["unseen", "unseen"],
+  );
+  await eventually(() => assertHas(ben, { edited: "2" }));
+});
+
 test("values and files return, unless they were deleted or replaced", async (t) => {
   const node = await startSpace(t, { access: "private" });
   const browsers = [await invite(t, node, "ben"), await invite(t, node, "gus")];
@@ -71,8 +100,9 @@ test("values and files return, unless they were deleted or replaced", async (t) 
     await write(eve, { later: "eve", absent: undefined });
     for (const open of order) {
       const page = await open();
+      for (const write of await untilAsked(page)) await write.restore();
       await untilReviewed(page);
-      assert.deepEqual(page.errors, []);
+      for (const error of page.errors) assert.match(error, /no longer has/);
       page.close();
     }
     await eventually(() =>
@@ -92,8 +122,9 @@ test("an open page's writes return, but not as another user's or after a compact
     await invite(t, node, "ben", storage),
     await invite(t, node, "gus", storage),
   ];
-  const restore = await backUp(node);
   const ben = await asBen();
+  await write(ben, { k: "old" });
+  const restore = await backUp(node);
   await write(ben, { k: "ben" });
   await restore();
   await node.start();
@@ -107,7 +138,7 @@ test("an open page's writes return, but not as another user's or after a compact
   const gus = await asGus();
   await eventually(() => gus.lost.get().length === 2);
   await assert.rejects(gus.lost.get()[0].restore(), /another user wrote "k"/);
-  await eventually(() => assertHas(gus, {}));
+  await eventually(() => assertHas(gus, { k: "old" }));
   gus.close();
 
   await node.aether("map", "put", "s", "m", "k", "1");
@@ -116,7 +147,8 @@ test("an open page's writes return, but not as another user's or after a compact
   await eventually(() => node.aether("space", "compact", "s"));
   const again = await asBen();
   await eventually(() => again.lost.get().length === 2);
-  await assertHas(again, {});
+  assert.deepEqual([...(await again.map.entries())], []);
+  assert.equal(await (await again.files.get("k")).text(), "old");
 });
 
 test("while a peer is away, lost writes are kept and reported", async (t) => {
@@ -147,7 +179,9 @@ test("while a peer is away, lost writes are kept and reported", async (t) => {
   await ben.flush();
   await eventually(() => assertHas(ben, { cy: "cy", asked: "ben" }));
   await peer.start();
-  await eventually(() => !ben.lost.get().length);
+  await eventually(() => ben.lost.get().length === 2);
+  for (const write of lost("waits")) await write.restore();
+  assert.deepEqual(ben.lost.get(), []);
   await eventually(() => assertHas(cy, { cy: "cy", asked: "ben", waits: "ben" }));
 });
 

@@ -8,7 +8,6 @@ import type { Outbox } from "../outbox.js";
 import { showNotice } from "../page/notice.js";
 import type { ClientContext } from "../session.js";
 import { NodeError } from "../types.js";
-import { writeAnew } from "./replay.js";
 import { Review } from "./review.js";
 import type { KeptWrite } from "./store.js";
 
@@ -28,7 +27,7 @@ export interface LostWrite {
   isSpaceGone?: boolean;
   /** Returns the value, or a file's `Blob` unless that was too large to keep. */
   read(): Promise<unknown>;
-  /** Writes it anew, in place of what the key has now. Only its author can. */
+  /** Writes it again, which may replace what the key has now. Only its author can. */
   restore(): Promise<void>;
   discard(): Promise<void>;
 }
@@ -41,7 +40,7 @@ const GONE = "space was deleted or is no longer granted";
 function describe(review: Review, write: KeptWrite): LostWrite {
   const { context, outbox } = review;
   const { space, map, key, digest } = write;
-  const restore = async (value: unknown) => {
+  const check = (value: unknown) => {
     if (isSpaceGone(context, write))
       throw new NodeError(404, `can't restore "${key}": its ${GONE}`);
     checkWritable(context, space, key);
@@ -51,7 +50,6 @@ function describe(review: Review, write: KeptWrite): LostWrite {
     if (digest && value === undefined) {
       throw new NodeError(410, `the browser had no room to keep "${key}": add it again`);
     }
-    await writeAnew(outbox, write, value);
   };
   return {
     space,
@@ -63,7 +61,7 @@ function describe(review: Review, write: KeptWrite): LostWrite {
       const content = await outbox.kept.content(write);
       return content instanceof Blob ? harmless(content) : content;
     },
-    restore: () => review.release(write, restore),
+    restore: () => review.release(write, check),
     discard: () => review.release(write),
   };
 }

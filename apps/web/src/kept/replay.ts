@@ -38,6 +38,20 @@ export async function fatesOf(context: ClientContext, space: string, writes: Kep
   return fates;
 }
 
+/**
+ * Returns those of a batch's writes that would bring back a key which the node lacks. The loss may
+ * have taken a later deletion too, so nobody knows whether the key should exist.
+ */
+export async function revivalsIn({ routes }: ClientContext, batch: Batch): Promise<KeptWrite[]> {
+  const [{ space, map }] = batch;
+  const puts = batch.filter(({ digest }) => digest);
+  if (!puts.length) return [];
+  // Only a key with a value has an author.
+  const body = { map, keys: puts.map(({ key }) => key) };
+  const authors = await routes.call<object>("POST", path`/v1/spaces/${space}/authors`, body);
+  return puts.filter(({ key }) => !Object.hasOwn(authors, key));
+}
+
 /** Adds a kept write to the outbox, in place of what its key has now. */
 export async function writeAnew(outbox: Outbox, { space, map, key }: Key, content: unknown) {
   if (map === NAMES) await enqueue(outbox, { space, name: key }, content as Blob | undefined);

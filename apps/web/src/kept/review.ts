@@ -1,12 +1,12 @@
 // Compares the kept writes with the node: forgets those that were replaced, and replays those that
-// were lost.
+// were lost, unless that might bring back a deleted key.
 
 import { live, type Live } from "../live.js";
 import { INVALID, mapPath, type Outbox } from "../outbox.js";
 import type { ClientContext } from "../session.js";
 import type { NodeError } from "../types.js";
 import { coalesce, path } from "../util.js";
-import { fatesOf, inBatches, replay, writeAnew } from "./replay.js";
+import { fatesOf, inBatches, replay, revivalsIn, writeAnew, type Batch } from "./replay.js";
 import { digestOf, type KeptWrite } from "./store.js";
 
 /** The pauses between reviews while writes are missing, which a peer may bring. */
@@ -19,6 +19,8 @@ export class Review {
   readonly #held = live<KeptWrite[]>([]);
   /** The writes that the node lacks, and that weren't sent again. */
   readonly held: Live<KeptWrite[]> = this.#held[0];
+  /** The receipts, by row, of the writes that need only their user's consent to be replayed. */
+  readonly #revivals = new Map<string, string>();
   #isDue = true;
   #pause = MIN_PAUSE_MS;
   #timer?: ReturnType<typeof setTimeout>;
@@ -36,17 +38,43 @@ export class Review {
     });
   }
 
-  /** Runs work on the content of a held write, and then forgets it, unless it has been settled. */
-  async release(write: KeptWrite, work?: (content: unknown) => Promise<void>): Promise<void> {
+  /**
+   * Ends the holding of a write, unless it has been settled. Without `check`, the write is
+   * forgotten. Otherwise it is restored, unless `check` throws for its content.
+   */
+  async release(write: KeptWrite, check?: (content: unknown) => void): Promise<void> {
     const { kept } = this.outbox;
     const row = kept.rowOf(write);
     await this.context.storage.lock(kept.prefix, async () => {
       const now = await kept.get(row);
       if (now?.isLost && now.receipt === write.receipt && !this.#unsent().has(row)) {
-        await work?.(await kept.content(write));
-        await kept.forget([write]);
+        const content = await kept.content(write);
+        check?.(content);
+        const isReplayed = check && (await this.#revive(now));
+        if (check && !isReplayed) await writeAnew(this.outbox, write, content);
+        if (!isReplayed) await kept.forget([write]);
       }
       this.#held[1](this.held.get().filter((other) => kept.rowOf(other) !== row));
+    });
+  }
+
+  #isRevival(write: KeptWrite): boolean {
+    return this.#revivals.get(this.outbox.kept.rowOf(write)) === write.receipt;
+  }
+
+  /** Replays a write as of its first time, so that a later one wins. Returns whether it could. */
+  async #revive(write: KeptWrite): Promise<boolean> {
+    if (!this.#isRevival(write) || !this.context.routes.online.get()) return false;
+    await this.#replay([write]);
+    const { kept } = this.outbox;
+    return !(await kept.get(kept.rowOf(write)))?.isLost;
+  }
+
+  #replay(batch: Batch): Promise<void> {
+    const { kept } = this.outbox;
+    return replay(this.context, kept, batch).catch((error: NodeError) => {
+      if (![...INVALID, 507].includes(error.status)) throw error;
+      return kept.update(batch, { isDoubtful: true });
     });
   }
 
@@ -172,11 +200,11 @@ export class Review {
     await kept.update(newlyLost, { isLost: true });
     const isSafe = ({ receipt, owner, isDoubtful }: KeptWrite) =>
       fates.get(receipt) === "lost" && owner === lanes && !isDoubtful;
-    for (const batch of inBatches(writes.filter(isSafe))) {
-      await replay(context, kept, batch).catch((error: NodeError) => {
-        if (![...INVALID, 507].includes(error.status)) throw error;
-        return kept.update(batch, { isDoubtful: true });
-      });
+    const isDue = (write: KeptWrite) => isSafe(write) && !this.#isRevival(write);
+    for (const batch of inBatches(writes.filter(isDue))) {
+      const revivals = await revivalsIn(context, batch);
+      for (const write of revivals) this.#revivals.set(kept.rowOf(write), write.receipt);
+      for (const rest of inBatches(batch.filter(isDue))) await this.#replay(rest);
     }
   }
 }
