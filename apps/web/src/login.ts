@@ -38,7 +38,12 @@ export function openLogin(context: ClientContext): Login {
     const { user, visitor } = session();
     if (user) throw new NodeError(409, `can't sign up: "${user.name}" is logged in`);
     if (!visitor) throw new NodeError(404, "this node takes no sign-ups: upgrade it");
-    const { link } = (await (await post("sign-up", { name })).json()) as { link: string };
+    const answer = await post("sign-up", { name }).catch((error: NodeError) => {
+      // The browser has a cookie that is newer than its socket.
+      if (error.status === 409) routes.reconnect();
+      throw error;
+    });
+    const { link } = (await answer.json()) as { link: string };
     if (!context.isPage) at.headers.authorization = `Bearer ${new URL(link).hash.slice(1)}`;
     routes.reconnect();
     // The link is the only way back to this user, so it is returned even without a connection.

@@ -8,6 +8,7 @@ const NAMED = ["space", "topic", "service", "ledger", "chain", "pipeline", "orig
 const UNNAMED = ["blobs", "spaces", "invites"];
 const ORIGIN =
   /^((https|wss):\/\/(\*\.)?[a-z\d.-]+|(http|ws):\/\/(localhost|127\.0\.0\.1))(:\d+)?$/;
+const DEFAULT_PORT = /^((https|wss):.*:443|(http|ws):.*:80)$/;
 
 export type Wants = { [kind in Exclude<Kind, "blobs">]?: string | string[] } & {
   blobs?: boolean;
@@ -34,9 +35,11 @@ function asked(wants: Wants, write: boolean): [string, boolean][] {
       throw new TypeError(`can't ask for "spaces" by name: use "space"`);
     }
     const all = [names || []].flat();
-    const invalid = kind === "origin" && all.find((name) => !ORIGIN.test(`${name}`));
+    const invalid =
+      kind === "origin" &&
+      all.find((name) => !ORIGIN.test(`${name}`) || DEFAULT_PORT.test(`${name}`));
     if (invalid) {
-      const expected = `expected one like "https://api.example.com", in lower case and without a path`;
+      const expected = `expected one like "https://api.example.com", in lower case, without a path or the default port`;
       throw new TypeError(`invalid origin "${invalid}": ${expected}`);
     }
     return all.map((name): [string, boolean] => [text(kind, name), write]);
