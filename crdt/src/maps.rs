@@ -15,7 +15,7 @@ mod watch;
 use aether_store::ReadError;
 use serde::{Serialize, de::DeserializeOwned};
 
-pub(crate) use self::authors::bylines_map;
+pub(crate) use self::authors::{byline, bylines_map};
 pub use self::{
     authors::Author,
     counter::Counter,

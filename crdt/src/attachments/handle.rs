@@ -30,7 +30,7 @@ use crate::{
         id::Position,
         map::{Action, Edit},
     },
-    maps::Watch,
+    maps::{self, Author, LookupError, Watch},
     replication::{Space, WriteFailed},
 };
 
@@ -41,7 +41,7 @@ impl Space {
     /// Returns the files of this space.
     pub fn attachments(&self) -> Attachments {
         let look_for = Duration::from_secs(30);
-        Attachments { files: Service::files_of(self), space: self.clone(), look_for }
+        Attachments { files: Service::files_of(self), space: self.clone(), look_for, guest: None }
     }
 }
 
@@ -58,6 +58,7 @@ pub struct Attachments {
     files: Files,
     space: Space,
     look_for: Duration,
+    guest: Option<String>,
 }
 
 impl Attachments {
@@ -65,6 +66,20 @@ impl Attachments {
     #[must_use]
     pub fn look_for(&self, timeout: Duration) -> Self {
         Self { look_for: timeout, ..self.clone() }
+    }
+
+    /// Returns a handle whose writes have a guest of this node as their [author](Self::author).
+    #[must_use]
+    pub fn as_guest(&self, guest: &str) -> Self {
+        Self { guest: Some(guest.to_owned()), ..self.clone() }
+    }
+
+    /// Returns who added the file with a name, like [`Map::author`](crate::Map::author).
+    ///
+    /// # Errors
+    /// The store can't be read.
+    pub fn author(&self, name: &str) -> std::result::Result<Option<Author>, LookupError> {
+        self.space.map::<String, ()>(record::MAP).author(&name.to_owned())
     }
 
     /// Adds or replaces a file. Returns once its content and name are durable on this node.
@@ -121,8 +136,12 @@ impl Attachments {
         self.replace(name, vec![record::edit(List::Names, name, Action::Remove)?]).await
     }
 
-    /// Writes edits that replace a name's files, and tells keepers to free those.
+    /// Writes edits, of which the first replaces a name's files, and tells keepers to free those.
     async fn replace(&self, name: &str, mut edits: Vec<Edit>) -> Result<()> {
+        if let Some(guest) = &self.guest {
+            let byline = maps::byline(&self.space, &edits[0], guest);
+            edits.push(byline.expect("a byline fits in a value"));
+        }
         if self.space.genesis().is_private() {
             for old in self.all(name)? {
                 edits.push(old.for_keepers().remove()?);

@@ -61,7 +61,7 @@ fn signed(space: &Space, row: &[u8], value: &[u8], guest: &[u8]) -> Hash {
 }
 
 /// Returns the edit that keeps a key's byline in step with an edit of the key.
-pub(super) fn byline(space: &Space, edit: &Edit, guest: &str) -> Result<Edit, EditError> {
+pub(crate) fn byline(space: &Space, edit: &Edit, guest: &str) -> Result<Edit, EditError> {
     let row = row_of(edit.collection(), edit.key());
     let Action::Put(value) = edit.action() else {
         return Edit::new(bylines_map(), row, Action::Remove);

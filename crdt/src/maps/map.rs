@@ -118,13 +118,14 @@ impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q>
     }
 
     /// Iterates lazily over a range of keys in ascending order, each with its latest value.
+    /// `rev()` starts at the end, and reads no more than it returns.
     ///
     /// # Errors
     /// Each item may be a [`LookupError`].
     pub fn range(
         &self,
         keys: impl RangeBounds<K>,
-    ) -> impl Iterator<Item = Result<(K, V), LookupError>> {
+    ) -> impl DoubleEndedIterator<Item = Result<(K, V), LookupError>> {
         // A key's successor is the key followed by a zero byte.
         let successor = |key: &K| [&key.to_key()[..], &[0]].concat();
         let from = match keys.start_bound() {
@@ -151,7 +152,7 @@ impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q>
     pub fn prefix(
         &self,
         prefix: impl AsRef<[u8]>,
-    ) -> impl Iterator<Item = Result<(K, V), LookupError>> {
+    ) -> impl DoubleEndedIterator<Item = Result<(K, V), LookupError>> {
         self.scan(Keys::Prefix(prefix.as_ref()))
     }
 
@@ -159,7 +160,7 @@ impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q>
     ///
     /// # Errors
     /// Each item may be a [`LookupError`].
-    pub fn iter(&self) -> impl Iterator<Item = Result<(K, V), LookupError>> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = Result<(K, V), LookupError>> {
         self.scan(Keys::All)
     }
 
@@ -199,9 +200,11 @@ impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q>
     fn scan(
         &self,
         keys: Keys<'_>,
-    ) -> impl Iterator<Item = Result<(K, V), LookupError>> + use<'_, K, V, Q> {
+    ) -> impl DoubleEndedIterator<Item = Result<(K, V), LookupError>> + use<'_, K, V, Q> {
         let (store, names) = (self.space.storage(), self.space.feeds());
-        map::scan(&self.collection, keys, store).filter_map(|item| {
+        let (from, below) = map::bounds(&self.collection, keys);
+        store.rows(&from, below.as_deref()).filter_map(|row| {
+            let item = row.and_then(|row| map::read_row(&self.collection, row, store));
             let latest = item.and_then(|(key, alive)| Ok((key, alive.last(store, names)?)));
             let (key, latest) = match latest {
                 Ok((key, latest)) => (key, latest?),

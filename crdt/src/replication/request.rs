@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     fmt,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
 use aether_core::{PublicKey, Time};
@@ -207,6 +207,8 @@ pub(crate) struct SpaceShared {
     pub(crate) names: Arc<Mutex<DocumentNames>>,
     /// The last survey that a user has asked for, of a space too small to have others.
     pub(crate) small_survey: Arc<Mutex<Option<Survey>>>,
+    /// See [`Space::epoch`](super::Space::epoch).
+    pub(crate) epoch: Arc<AtomicU64>,
 }
 
 /// The result of a write: its last entry, or `None` if nothing had to be written.

@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard, PoisonError, atomic::Ordering},
 };
 
 use aether_core::{SecretKey, Time};
@@ -162,6 +162,13 @@ impl Space {
 
     pub(crate) const fn shared(&self) -> &SpaceShared {
         &self.opened
+    }
+
+    /// Returns a number that changes when the space is opened, and when its collections are
+    /// rebuilt. While it stays the same, a [watch](crate::Map::watch) that resumes from an earlier
+    /// position misses no change in silence.
+    pub fn epoch(&self) -> u64 {
+        self.opened.epoch.load(Ordering::Relaxed)
     }
 
     pub(crate) const fn storage(&self) -> &SpaceStore {

@@ -163,6 +163,18 @@ impl SpaceStore {
         self.key(from)..below
     }
 
+    /// Like [`Base::scan`], from either end.
+    pub(crate) fn rows(
+        &self,
+        from: &[u8],
+        below: Option<&[u8]>,
+    ) -> impl DoubleEndedIterator<Item = Scanned<Self>> + use<'_> {
+        self.keyspaces.for_row(from).range(self.keys(from, below)).map(|row| {
+            self.check()?;
+            row.map(without_number)
+        })
+    }
+
     /// Adds changes to the next commit's batch.
     pub(crate) fn write(&self, changes: &Changes, batch: &mut Batch) {
         let mut is_dropped = false;
@@ -193,10 +205,7 @@ impl Base for SpaceStore {
         from: &[u8],
         below: Option<&[u8]>,
     ) -> impl Iterator<Item = Scanned<Self>> + use<'_> {
-        self.keyspaces.for_row(from).range(self.keys(from, below)).map(|row| {
-            self.check()?;
-            row.map(without_number)
-        })
+        self.rows(from, below)
     }
 }
 

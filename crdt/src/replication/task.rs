@@ -26,7 +26,7 @@ mod warnings;
 use std::{
     collections::{BTreeMap, VecDeque},
     pin::pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -314,6 +314,7 @@ impl Driver {
                 Output::Rebuilt => {
                     if let Some(open) = self.spaces.get_mut(&space) {
                         open.rebuilt += 1;
+                        open.opened.epoch.fetch_add(1, Ordering::Relaxed);
                     }
                     self.emit(space, SpaceEvent::Rebuilt);
                 }

@@ -39,6 +39,17 @@ pub struct App {
     /// Whether the node installs the publisher's new releases by itself.
     #[serde(default)]
     pub is_following: bool,
+    /// Where visitors find it, if they have a way to it.
+    pub visitors_url: Option<String>,
+    /// What anybody may use without an invite, if the public door is open.
+    #[serde(default)]
+    pub door: Option<AppDoor>,
+    /// The maps in which guests change only what they wrote.
+    #[serde(default)]
+    pub author_only: Vec<String>,
+    /// The names of the group links that can still be used.
+    #[serde(default)]
+    pub group_links: Vec<String>,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),
@@ -90,6 +101,8 @@ pub enum AppResource {
     Spaces,
     /// Inviting people to the app's spaces, and expelling them. This kind has no name.
     Invites,
+    /// Requests from the app's pages to an outside server. Its origin is the name.
+    Origin,
 }
 
 impl fmt::Display for AppResource {
@@ -161,6 +174,52 @@ pub struct AppLink {
 pub struct AppInvite {
     /// The secret link that the visitor opens.
     pub link: String,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// The terms on which anybody may use an app without an invite.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AppDoor {
+    /// Those of the app's grants that anybody may read, each as `KIND:NAME`.
+    pub public: Vec<String>,
+    /// Whether visitors can sign up, and then write too.
+    pub sign_up: bool,
+    /// The bytes of values and files that one visitor may have.
+    pub quota: u64,
+    /// The keys, files and messages that one visitor may write in a minute.
+    pub rate: u32,
+    /// The most visitors who can sign up.
+    pub max_visitors: u32,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+impl Default for AppDoor {
+    fn default() -> Self {
+        Self {
+            public: Vec::new(),
+            sign_up: false,
+            quota: 10 << 20,
+            rate: 60,
+            max_visitors: 10_000,
+            _non_exhaustive: (),
+        }
+    }
+}
+
+/// A visitor who has signed up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AppVisitor {
+    /// The id that pages see as `user.id`.
+    pub id: String,
+    /// The name that the visitor chose. It isn't unique.
+    pub name: String,
+    /// The bytes that count against the visitor's quota.
+    pub used_bytes: u64,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),

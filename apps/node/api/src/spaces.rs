@@ -202,13 +202,41 @@ pub struct SpaceContents {
 /// A page of a map.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapPage {
-    /// The entries, in ascending byte order of the keys.
+    /// The entries, in byte order of the keys.
     pub entries: Vec<MapEntry>,
     /// The `after` value for the next page, if there may be one.
     pub next: Option<String>,
     /// Number of entries skipped because the key isn't text or the value isn't CBOR.
     #[serde(default)]
     pub unreadable: u64,
+}
+
+/// What has changed in a map since a position.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub struct MapChanges {
+    /// Positions count only within an epoch. Another begins when the node starts, and when it
+    /// rebuilds the space's maps.
+    pub epoch: String,
+    /// The position up to which all changes are listed.
+    pub position: u64,
+    /// The changed keys, unless they are unknown or too many.
+    pub changes: Option<Vec<MapChange>>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
+}
+
+/// A key that has changed.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub struct MapChange {
+    /// The key.
+    pub key: String,
+    /// Its current value. The field is missing if the key was removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<Value>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub _non_exhaustive: (),
 }
 
 /// An atomic batch of changes to a map.

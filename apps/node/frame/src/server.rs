@@ -55,7 +55,7 @@ use crate::settings;
 /// Maximum concurrent event streams of the API's clients.
 const MAX_STREAMS: usize = 64;
 /// The same for the [unguarded](Server::unguarded) routes, whose streams share connections.
-const MAX_UNGUARDED_STREAMS: usize = 4096;
+const MAX_UNGUARDED_STREAMS: usize = 16_384;
 
 /// The API while it is being assembled.
 pub struct Server {

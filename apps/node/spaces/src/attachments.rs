@@ -3,7 +3,7 @@
 pub mod cli;
 pub(crate) mod commands;
 pub mod config;
-mod routes;
+pub mod routes;
 
 use aether_crdt::Spaces;
 use aether_node_frame::{

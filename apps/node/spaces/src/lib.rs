@@ -30,6 +30,7 @@ pub mod people;
 pub mod pmaps;
 pub mod rosters;
 pub mod spaces;
+pub mod user_ids;
 pub mod users;
 
 use aether_crdt::Spaces;

@@ -7,6 +7,8 @@ use aether_mesh::PeerId;
 use aether_node_api::spaces::SpaceUser;
 use axum::{extract::FromRequestParts, http::request::Parts};
 
+use crate::user_ids;
+
 /// How many of the last letters of its id name a node that has no person.
 const SHORT_ID: usize = 6;
 
@@ -94,7 +96,8 @@ impl Users {
             return known.clone();
         }
         let person = self.space.person_of(&node).await.ok().flatten();
-        let user = own_user(node, person.map(|person| (person.id, person.name)));
+        let kept = if person.is_some() { user_ids::stated(&self.space, node).await } else { None };
+        let user = own_user(node, person.map(|person| (kept.unwrap_or(person.id), person.name)));
         self.known.entry(node).or_insert(user).clone()
     }
 

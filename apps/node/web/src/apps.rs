@@ -3,12 +3,14 @@
 //! An app's pages call the API's ordinary routes through a WebSocket, as far as the user has
 //! granted them. In reading order: [`registry`], what is stored; [`grants`], what a grant allows;
 //! [`origin`], what a page can reach; [`ticket`] and [`following`], how an app gets to other nodes;
-//! [`edge`], how visitors reach a node at home.
+//! [`edge`], how visitors reach a node at home; [`door`], what they may use without an invite.
 
+mod authorship;
 pub mod cli;
 pub(crate) mod commands;
 pub mod config;
 mod doctor;
+mod door;
 mod edge;
 pub mod folder;
 mod following;
@@ -18,14 +20,17 @@ mod hints;
 pub mod link;
 mod listener;
 mod origin;
+mod own_user;
 mod pins;
 mod registry;
 mod releases;
 mod rosters;
 mod routes;
 mod sharing;
+mod template;
 pub mod ticket;
 pub mod urls;
+mod visitors;
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 
@@ -47,7 +52,7 @@ use tokio::sync::Mutex;
 pub use self::registry::stored_access;
 use self::{
     config::AppsSettings, listener::Sockets, origin::Origins, pins::Pin, registry::Registry,
-    sharing::Resources, urls::Urls,
+    sharing::Resources, urls::Urls, visitors::Visitors,
 };
 
 type Api = server::Api<AppsFeature>;
@@ -66,6 +71,7 @@ pub(crate) struct AppHost {
     registry: Registry,
     resources: Resources,
     urls: Urls,
+    visitors: Visitors,
     /// Held by requests that change pins or spaces along with the registry.
     turn: Mutex<()>,
 }
@@ -102,6 +108,7 @@ impl AppsFeature {
             })?,
             resources: Resources { spaces: spaces.clone(), groups: groups.clone() },
             urls,
+            visitors: Visitors::open(start.node)?,
             turn: Mutex::default(),
         });
         let origins = Arc::new(Origins::new(start, Arc::clone(&host))?);

@@ -130,6 +130,8 @@ mod tests;
 
 pub(crate) use self::apply::{PLAINTEXT_OFFSET, apply_and_count};
 pub(super) use self::liveness::{LivenessContext, liveness, remove_value};
+#[cfg(feature = "net")]
+pub(crate) use self::read::{bounds, read_row};
 pub use self::{
     apply::{Batch, Placed, apply, apply_to, clear, dots},
     edit::{Action, Drafted, Edit, EditError, MAX_NAMED, WriteError, check_totals, draft},

@@ -1,6 +1,9 @@
 //! Opening spaces: those in the persistent list at startup, and others on request.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use aether_core::{Domain, Protocol as _, PublicKey, SecretKey, Time};
 use aether_mesh::PeerId;
@@ -208,6 +211,7 @@ impl Driver {
             documents,
             names: Default::default(),
             small_survey: Default::default(),
+            epoch: Arc::new(u64::from_le_bytes(seed().as_chunks().0[0]).into()),
         };
         let open = OpenSpace {
             replica,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use reqwest::Method;
+use reqwest::{Method, Url};
 
-use super::{App, AppInvite, AppLink, AppSource, AppTicket};
+use super::{App, AppDoor, AppInvite, AppLink, AppSource, AppTicket, AppVisitor};
 use crate::client::{Client, ClientError, TIMEOUT};
 
 impl Client {
@@ -83,7 +83,29 @@ impl Client {
         write: bool,
         valid: Option<Duration>,
     ) -> Result<AppInvite, ClientError> {
-        let mut url = self.path(["v1", "apps", app, "invites", guest])?;
+        self.put_invite(self.path(["v1", "apps", app, "invites", guest])?, write, valid).await
+    }
+
+    /// Returns a link that makes up to `uses` guests, who choose their names.
+    pub async fn invite_group_to_app(
+        &self,
+        app: &str,
+        group: &str,
+        uses: u32,
+        write: bool,
+        valid: Option<Duration>,
+    ) -> Result<AppInvite, ClientError> {
+        let mut url = self.path(["v1", "apps", app, "invites", group])?;
+        url.query_pairs_mut().append_pair("uses", &uses.to_string());
+        self.put_invite(url, write, valid).await
+    }
+
+    async fn put_invite(
+        &self,
+        mut url: Url,
+        write: bool,
+        valid: Option<Duration>,
+    ) -> Result<AppInvite, ClientError> {
         let valid = valid.map(|time| ("valid_seconds", time.as_secs().to_string()));
         url.query_pairs_mut().append_pair("read_only", &(!write).to_string()).extend_pairs(valid);
         self.json(self.http.put(url).timeout(TIMEOUT)).await
@@ -92,6 +114,41 @@ impl Client {
     /// Revokes a visitor's invite.
     pub async fn revoke_app_invite(&self, app: &str, guest: &str) -> Result<App, ClientError> {
         let request = self.request(Method::DELETE, &["apps", app, "invites", guest], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Removes a guest or a visitor, and the values and files that they wrote.
+    pub async fn erase_app_guest(&self, app: &str, guest: &str) -> Result<App, ClientError> {
+        let path = ["apps", app, "invites", guest];
+        self.json(self.request(Method::DELETE, &path, &[("erase", &true)])?).await
+    }
+
+    /// Opens an app's public door, or changes its terms.
+    pub async fn open_app_door(&self, app: &str, door: &AppDoor) -> Result<App, ClientError> {
+        let request = self.request(Method::PUT, &["apps", app, "door"], &[])?;
+        self.json(request.json(door).timeout(TIMEOUT)).await
+    }
+
+    /// Shuts an app's public door.
+    pub async fn shut_app_door(&self, app: &str) -> Result<App, ClientError> {
+        self.json(self.request(Method::DELETE, &["apps", app, "door"], &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Lists the visitors who have signed up.
+    pub async fn app_visitors(&self, app: &str) -> Result<Vec<AppVisitor>, ClientError> {
+        self.json(self.request(Method::GET, &["apps", app, "visitors"], &[])?.timeout(TIMEOUT))
+            .await
+    }
+
+    /// Sets whether guests change only their own keys in an app's maps with this name.
+    pub async fn protect_app_map(
+        &self,
+        app: &str,
+        map: &str,
+        is_protected: bool,
+    ) -> Result<App, ClientError> {
+        let method = if is_protected { Method::PUT } else { Method::DELETE };
+        let request = self.request(method, &["apps", app, "author-only", map], &[])?;
         self.json(request.timeout(TIMEOUT)).await
     }
 

@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 /// Somebody who uses a space: a node's own user, or one of its guests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceUser {
-    /// The person's id, or else the node's. A guest's is the node's, a slash and the name.
+    /// The person's id, or the node's if they used apps there before they had a person. A guest's
+    /// is the node's, a slash and the name.
     pub id: String,
     /// The name that the person chose, or that the node gave its guest. It isn't unique.
     pub name: String,

@@ -24,7 +24,10 @@ use serde::Deserialize;
 use utoipa_axum::routes;
 
 use super::Api;
-use crate::spaces::routes::{open, write_problem};
+use crate::{
+    spaces::routes::{open, write_problem},
+    users::Caller,
+};
 
 const TAG: Tag = Tag::of_resources("attachments", "Files that belong to a space.");
 
@@ -102,9 +105,10 @@ async fn put(
     Path((space, name)): Path<(String, String)>,
     Query(query): Query<PutQuery>,
     headers: HeaderMap,
+    caller: Caller,
     body: Body,
 ) -> Result<Json<Attachment>, Problem> {
-    let files = files_of(&api, &space, None).await?;
+    let files = files_to_write(&api, &space, &caller).await?;
     let _permit = api.transfer_permit().await?;
     let media_type = query.media_type.unwrap_or_else(|| media_type(&headers, &name));
     let mut body = body.into_data_stream();
@@ -139,8 +143,9 @@ fn media_type(headers: &HeaderMap, name: &str) -> String {
 async fn remove(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
+    caller: Caller,
 ) -> Result<StatusCode, Problem> {
-    files_of(&api, &space, None).await?.remove(&name).await.map_err(problem)?;
+    files_to_write(&api, &space, &caller).await?.remove(&name).await.map_err(problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -202,6 +207,11 @@ async fn files_of(api: &Api, space: &str, seconds: Option<f64>) -> Result<Attach
     Ok(open(&api.spaces, space).await?.attachments().look_for(deadline(seconds.unwrap_or(10.0))))
 }
 
+async fn files_to_write(api: &Api, space: &str, caller: &Caller) -> Result<Attachments, Problem> {
+    let files = files_of(api, space, None).await?;
+    Ok(caller.guest().map(|guest| files.as_guest(guest)).unwrap_or(files))
+}
+
 fn describe(files: &Attachments, file: aether_crdt::Attachment) -> Result<Attachment, Problem> {
     let ids = files.all(&file.name).map_err(problem)?.into_iter().map(|other| other.id);
     Ok(Attachment {
@@ -215,7 +225,7 @@ fn describe(files: &Attachments, file: aether_crdt::Attachment) -> Result<Attach
     })
 }
 
-fn problem(error: AttachmentError) -> Problem {
+pub fn problem(error: AttachmentError) -> Problem {
     let status = match error {
         AttachmentError::Quota { .. }
         | AttachmentError::Storage(_)

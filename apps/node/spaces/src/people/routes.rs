@@ -28,6 +28,7 @@ use crate::spaces::{
     routes::{members::participant, refusals::people_problem},
     words,
 };
+use crate::user_ids;
 
 const TAG: Tag = Tag::of_resources("people", "People, their devices and their keepers.");
 
@@ -66,6 +67,12 @@ async fn create(
     Json(NewPerson { name, device }): Json<NewPerson>,
 ) -> Result<(StatusCode, Json<PersonCreated>), Problem> {
     let words = api.people.create(&name, &node_name(device)).await.map_err(people_problem)?;
+    // The words must reach the user, whatever else fails.
+    if let Some(me) = api.people.me()
+        && let Err(error) = user_ids::note_created(api.node(), me.id).await
+    {
+        tracing::warn!(%error, "failed to keep this node's id as the person's id in apps");
+    }
     let Json(person) = show(State(api)).await?;
     let created = PersonCreated { person, words: words.to_string(), _non_exhaustive: () };
     Ok((StatusCode::CREATED, Json(created)))

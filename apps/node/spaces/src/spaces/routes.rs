@@ -5,6 +5,7 @@
 
 mod archive;
 mod authors;
+mod changes;
 mod compaction;
 mod contents;
 mod events;
@@ -83,6 +84,7 @@ pub(super) fn table() -> Routes {
         .with(Role::Reader, Input::LARGE, routes!(authors::authors))
         .reader(routes!(value))
         .reader(routes!(events::events))
+        .reader(routes!(changes::changes))
         .writer(routes!(create))
         .writer(routes!(ticket))
         .writer(routes!(trash::restore))

@@ -5,6 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use aether_node_frame::{
     settings::Flags,
     terminal::{Remote, whole_lifetime},
+    typed,
 };
 use clap::{Args, Subcommand};
 
@@ -12,6 +13,14 @@ use super::grants::Target;
 
 #[derive(Debug, Subcommand)]
 pub enum AppCommand {
+    /// Write a working app into a new folder
+    New {
+        /// The folder, whose name becomes the app's
+        folder: PathBuf,
+        /// Use React, TypeScript and Vite
+        #[arg(long)]
+        react: bool,
+    },
     /// Serve a folder at http://NAME.localhost, and reload its pages on each change until Ctrl-C
     Run {
         #[command(flatten)]
@@ -73,9 +82,33 @@ pub enum AppCommand {
         /// How long the link is valid, e.g. 7d [default: until it is revoked]
         #[arg(long, value_name = "TIME", value_parser = validity)]
         valid: Option<Duration>,
+        /// Make a group link, by which this many people become guests under their own names
+        #[arg(long, value_name = "COUNT")]
+        uses: Option<u32>,
     },
-    /// Revoke a guest's link
-    Uninvite(GuestArgs),
+    /// Revoke a link, or remove a visitor who has signed up, by name or by id
+    Uninvite {
+        #[command(flatten)]
+        args: GuestArgs,
+        /// Also remove the values and files that they wrote
+        #[arg(long)]
+        erase: bool,
+    },
+    /// Let anybody read some of an app's grants without an invite; replaces the earlier terms
+    Door(DoorArgs),
+    /// List the visitors who have signed up
+    Visitors(AppArgs),
+    /// Let guests change only the keys that they wrote in some maps
+    Protect {
+        #[command(flatten)]
+        of: AppArgs,
+        /// The names of the maps, in any of the app's spaces
+        #[arg(required = true)]
+        maps: Vec<String>,
+        /// Let them change all keys again
+        #[arg(long)]
+        off: bool,
+    },
     /// Stop serving an app; its spaces stay
     Remove(AppArgs),
 }
@@ -113,10 +146,34 @@ pub struct AppArgs {
 pub struct GrantArgs {
     #[command(flatten)]
     pub(super) of: AppArgs,
-    /// space:NAME, topic:NAME, service:NAME, ledger:NAME, chain:NAME, pipeline:NAME, blobs, spaces
-    /// or invites
+    /// space:NAME, topic:NAME, service:NAME, ledger:NAME, chain:NAME, pipeline:NAME, origin:URL,
+    /// blobs, spaces or invites
     #[arg(required = true)]
     pub(super) what: Vec<Target>,
+}
+
+#[derive(Debug, Args)]
+pub struct DoorArgs {
+    #[command(flatten)]
+    pub(super) of: AppArgs,
+    /// The grants that become public, e.g. space:board
+    #[arg(required_unless_present = "shut")]
+    pub(super) what: Vec<Target>,
+    /// Let visitors choose a name, and then write too
+    #[arg(long)]
+    pub(super) sign_up: bool,
+    /// The values and files that one visitor may have [default: 10MiB]
+    #[arg(long, value_name = "SIZE", value_parser = typed::capacity)]
+    pub(super) quota: Option<u64>,
+    /// The keys, files and messages that one visitor may write in a minute [default: 60]
+    #[arg(long, value_name = "COUNT")]
+    pub(super) rate: Option<u32>,
+    /// The most visitors who can sign up [default: 10000]
+    #[arg(long, value_name = "COUNT")]
+    pub(super) max_visitors: Option<u32>,
+    /// Shut the door; those who have signed up get in again once it is opened
+    #[arg(long, conflicts_with_all = ["what", "sign_up", "quota", "rate", "max_visitors"])]
+    pub(super) shut: bool,
 }
 
 #[derive(Debug, Args)]

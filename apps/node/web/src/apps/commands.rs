@@ -3,20 +3,22 @@
 use std::time::Duration;
 
 use aether_node_api::{
-    apps::{App, AppRequest, AppSource},
+    apps::{App, AppDoor, AppRequest, AppSource, AppVisitor},
     client::{Client, ClientError},
 };
 use aether_node_frame::terminal::{
     Common, Connected, Output, input::read_ticket, output, unchanged, until_stopped,
 };
 use anyhow::{Context as _, ensure};
+use indicatif::HumanBytes;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::{
-    cli::{AppArgs, AppCommand, FolderArgs, GrantArgs, GuestArgs},
+    cli::{AppArgs, AppCommand, DoorArgs, FolderArgs, GrantArgs, GuestArgs},
     folder::{Folder, Listing},
     grants::Target,
+    template,
 };
 
 /// How often a folder is looked at. Polling also works on network drives and in containers.
@@ -24,15 +26,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn app(common: &Common, command: AppCommand) -> anyhow::Result<()> {
     use AppCommand::{
-        Deny, Grant, Invite, Link, List, Open, Publish, Remove, Revoke, Run, Show, Unfollow,
-        Uninvite,
+        Deny, Door, Grant, Invite, Link, List, New, Open, Protect, Publish, Remove, Revoke, Run,
+        Show, Unfollow, Uninvite, Visitors,
     };
     let remote = match &command {
+        New { folder, react } => return template::create(common.output, folder, *react),
         Run { args, .. } | Publish { args, .. } => &args.remote,
         Open { remote, .. } | List(remote) => remote,
-        Show(args) | Remove(args) | Link(args) | Unfollow(args) => &args.remote,
+        Show(args) | Remove(args) | Link(args) | Unfollow(args) | Visitors(args) => &args.remote,
         Grant { args, .. } | Deny(args) | Revoke(args) => &args.of.remote,
-        Invite { args, .. } | Uninvite(args) => &args.of.remote,
+        Invite { args, .. } | Uninvite { args, .. } => &args.of.remote,
+        Door(DoorArgs { of, .. }) | Protect { of, .. } => &of.remote,
     };
     let node = Connected::new(common, remote)?;
     let is_endless = matches!(command, Run { proxy: None, .. });
@@ -47,6 +51,8 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
     let before = match &command {
         AppCommand::Unfollow(of)
         | AppCommand::Deny(GrantArgs { of, .. })
+        | AppCommand::Door(DoorArgs { of, .. })
+        | AppCommand::Protect { of, .. }
         | AppCommand::Grant { args: GrantArgs { of, .. }, .. } => {
             unchanged::look(client.app(&of.app)).await.into_iter().collect()
         }
@@ -54,6 +60,7 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
         _ => Vec::new(),
     };
     let app = match command {
+        AppCommand::New { .. } => unreachable!("it needs no node"),
         AppCommand::Run { args, proxy: None } => return develop(format, client, &args).await,
         AppCommand::Run { args, proxy: Some(url) } => {
             serve(client, &Folder::open(&args.folder)?, &args, AppSource::Proxy(url)).await?
@@ -81,28 +88,24 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
         AppCommand::Grant { args, read_only } => {
             grant(client, &args.of.app, &args.what, !read_only).await?
         }
-        AppCommand::Revoke(GrantArgs { of, what }) => {
-            // One that isn't granted must not leave the others in place.
-            let mut all = Ok(());
-            for target in what {
-                all =
-                    all.and(client.revoke_app_grant(&of.app, &target.to_string()).await.map(drop));
+        AppCommand::Revoke(args) => revoke(client, &args).await?,
+        AppCommand::Invite { args, read_only, valid, uses } => {
+            return say(format, "link", &invite(client, &args, !read_only, valid, uses).await?);
+        }
+        AppCommand::Uninvite { args: GuestArgs { of, guest }, erase } => match erase {
+            true => client.erase_app_guest(&of.app, &guest).await?,
+            false => client.revoke_app_invite(&of.app, &guest).await?,
+        },
+        AppCommand::Door(args) => set_door(client, &args).await?,
+        AppCommand::Visitors(of) => {
+            return list_visitors(format, &client.app_visitors(&of.app).await?);
+        }
+        AppCommand::Protect { of, maps, off } => {
+            for map in maps {
+                client.protect_app_map(&of.app, &map, !off).await?;
             }
-            all?;
             client.app(&of.app).await?
         }
-        AppCommand::Invite { args: GuestArgs { of, guest }, read_only, valid } => {
-            let invite = client.invite_to_app(&of.app, &guest, !read_only, valid).await?;
-            if invite.link.contains(".guest.localhost") {
-                output::note(&format!(
-                    "this link opens only on this machine; for others, start the node with \
-                     --app {}=ADDRESS or with --app-edge",
-                    of.app
-                ));
-            }
-            return say(format, "link", &invite.link);
-        }
-        AppCommand::Uninvite(args) => client.revoke_app_invite(&args.of.app, &args.guest).await?,
         AppCommand::Remove(AppArgs { app, .. }) => {
             client.remove_app(&app).await?;
             return say(format, "removed", &app);
@@ -110,6 +113,65 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
     };
     unchanged::note_if(before.contains(&app), "the app was already set up so");
     show(format, &app)
+}
+
+async fn revoke(client: &Client, GrantArgs { of, what }: &GrantArgs) -> anyhow::Result<App> {
+    // One that isn't granted must not leave the others in place.
+    let mut all = Ok(());
+    for target in what {
+        all = all.and(client.revoke_app_grant(&of.app, &target.to_string()).await.map(drop));
+    }
+    all?;
+    Ok(client.app(&of.app).await?)
+}
+
+async fn invite(
+    client: &Client,
+    GuestArgs { of, guest }: &GuestArgs,
+    write: bool,
+    valid: Option<Duration>,
+    uses: Option<u32>,
+) -> anyhow::Result<String> {
+    let invite = match uses {
+        Some(uses) => client.invite_group_to_app(&of.app, guest, uses, write, valid).await?,
+        None => client.invite_to_app(&of.app, guest, write, valid).await?,
+    };
+    note_if_local(&of.app, &invite.link);
+    Ok(invite.link)
+}
+
+fn note_if_local(app: &str, link: &str) {
+    if link.contains(".guest.localhost") {
+        output::note(&format!(
+            "this link opens only on this machine; for others, start the node with \
+             --app {app}=ADDRESS or with --app-edge"
+        ));
+    }
+}
+
+async fn set_door(client: &Client, args: &DoorArgs) -> anyhow::Result<App> {
+    if args.shut {
+        return Ok(client.shut_app_door(&args.of.app).await?);
+    }
+    let usual = AppDoor::default();
+    let door = AppDoor {
+        public: args.what.iter().map(ToString::to_string).collect(),
+        sign_up: args.sign_up,
+        quota: args.quota.unwrap_or(usual.quota),
+        rate: args.rate.unwrap_or(usual.rate),
+        max_visitors: args.max_visitors.unwrap_or(usual.max_visitors),
+        _non_exhaustive: (),
+    };
+    let app = client.open_app_door(&args.of.app, &door).await?;
+    match &app.visitors_url {
+        Some(url) => note_if_local(&app.name, url),
+        None => output::note(&format!(
+            "visitors can't reach the app yet: start the node with --app {}=ADDRESS or with \
+             --app-edge",
+            app.name
+        )),
+    }
+    Ok(app)
 }
 
 async fn grant(client: &Client, app: &str, what: &[Target], write: bool) -> anyhow::Result<App> {
@@ -249,9 +311,14 @@ fn show(format: Output, app: &App) -> anyhow::Result<()> {
         let updates = if app.is_following { ", and follows the publisher" } else { "" };
         ("release", format!("{files}{updates}"))
     });
-    let lists = [("denied", &app.denied), ("visitors ask for", &app.visitor_requests)]
-        .into_iter()
-        .filter(|(_, list)| !list.is_empty());
+    let lists = [
+        ("denied", &app.denied),
+        ("visitors ask for", &app.visitor_requests),
+        ("group links", &app.group_links),
+        ("protected maps", &app.author_only),
+    ]
+    .into_iter()
+    .filter(|(_, list)| !list.is_empty());
     let lists = lists.map(|(label, list)| (label, join(list.iter().cloned())));
     let always = [
         ("app", url),
@@ -260,7 +327,34 @@ fn show(format: Output, app: &App) -> anyhow::Result<()> {
         ("asks for", join(asked)),
         ("guests", join(app.guests.iter().cloned())),
     ];
-    Ok(output::fields(always.into_iter().chain(release).chain(lists))?)
+    Ok(output::fields(always.into_iter().chain(release).chain(door(app)).chain(lists))?)
+}
+
+fn door(app: &App) -> Vec<(&'static str, String)> {
+    let Some(door) = &app.door else { return Vec::new() };
+    let at = app.visitors_url.as_ref().map(|url| format!(", at {url}")).unwrap_or_default();
+    let sign_up = match door.sign_up {
+        true => format!("open for {} visitors", door.max_visitors),
+        false => "shut".to_owned(),
+    };
+    let limits =
+        format!("each may have {} and {} writes a minute", HumanBytes(door.quota), door.rate);
+    vec![
+        ("public", format!("{}{at}", join(door.public.iter().cloned()))),
+        ("sign-up", format!("{sign_up}; {limits}")),
+    ]
+}
+
+fn list_visitors(format: Output, visitors: &[AppVisitor]) -> anyhow::Result<()> {
+    if format == Output::Json {
+        return Ok(output::json(&visitors)?);
+    }
+    let mut table = output::table(&["NAME", "USES", "ID"]);
+    table.add_rows(visitors.iter().map(|one| {
+        let used = HumanBytes(one.used_bytes).to_string();
+        [output::sanitize(&one.name), used, output::sanitize(&one.id)]
+    }));
+    Ok(output::line(&table.trim_fmt())?)
 }
 
 fn list(format: Output, apps: &[App]) -> anyhow::Result<()> {

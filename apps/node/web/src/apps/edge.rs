@@ -2,12 +2,16 @@
 //!
 //! The home node keeps a stream open to an edge, which answers with the [`Pattern`] of origins that
 //! it has for that node, or with an empty frame. For each request at such an origin, the edge opens
-//! a stream back and speaks HTTP/1.1 on it. The home node checks the invite.
+//! a tunnel back and speaks HTTP/1.1 in it. The home node checks the invite.
+//!
+//! A connection between nodes has only 100 streams, so all tunnels share one: each is a `CONNECT`
+//! of HTTP/2. With a node of an earlier release, a tunnel is a stream of its own.
 //!
 //! [`Pattern`]: super::urls::Pattern
 
 mod home;
 mod passing;
+mod tunnels;
 
 pub(super) use self::{
     home::{EdgeLink, take_visitors},
@@ -17,5 +21,6 @@ pub(super) use self::{
 /// The names of the streams to the edge, and from it.
 const REGISTER: &str = "app-edge/1";
 const VISIT: &str = "app-visit/1";
+const TUNNELS: &str = "app-visit/2";
 
 const MAX_PATTERN: usize = 512;

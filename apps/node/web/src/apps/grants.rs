@@ -8,6 +8,7 @@ use aether_node_api::{
 };
 use axum::http::Method;
 use percent_encoding::percent_decode_str;
+use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::forbidden;
@@ -32,16 +33,42 @@ impl FromStr for Target {
         let (kind, name) = text.split_once(':').unwrap_or((text, ""));
         let is_name = name.len() <= MAX_NAME && !name.contains(char::is_control);
         match serde_json::from_value(kind.into()) {
+            Ok(kind @ AppResource::Origin) => Ok(Self { kind, name: outside_origin(name)? }),
             Ok(kind) if is_name && name.is_empty() == NAMELESS.contains(&kind) => {
                 Ok(Self { kind, name: name.to_owned() })
             }
             _ => Err(format!(
                 "invalid grant {text:?}: expected space:NAME, topic:NAME, service:NAME, \
-                 ledger:NAME, chain:NAME, pipeline:NAME, blobs, spaces or invites, with a name of \
-                 at most {MAX_NAME} bytes"
+                 ledger:NAME, chain:NAME, pipeline:NAME, origin:URL, blobs, spaces or invites, with \
+                 a name of at most {MAX_NAME} bytes"
             )),
         }
     }
+}
+
+/// Checks an origin, which becomes part of a header. Pages ask for it as it is written.
+fn outside_origin(text: &str) -> Result<String, String> {
+    let check = || {
+        let plain = text.replacen("://*.", "://", 1);
+        let url = Url::parse(&plain).ok()?;
+        let host = url.host_str()?;
+        let is_host =
+            host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+        let is_narrow = plain == text || url.domain().is_some_and(|domain| domain.contains('.'));
+        let is_safe = match url.scheme() {
+            "https" | "wss" => true,
+            "http" | "ws" => matches!(host, "localhost" | "127.0.0.1"),
+            _ => false,
+        };
+        let is_origin = url.origin().ascii_serialization() == plain && text.len() <= MAX_NAME;
+        (is_host && is_narrow && is_safe && is_origin).then(|| text.to_owned())
+    };
+    check().ok_or_else(|| {
+        format!(
+            "invalid origin {text:?}: expected https://HOST or wss://HOST in lower case, without \
+             a path or the default port; HOST may start with \"*.\", and only localhost may use http"
+        )
+    })
 }
 
 impl fmt::Display for Target {
@@ -71,8 +98,8 @@ impl Target {
     }
 }
 
-/// Checks that one of the grants allows a request to the API.
-pub fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> Result<(), Problem> {
+/// Checks that one of the grants allows a request to the API. Returns whether it writes.
+pub fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> Result<bool, Problem> {
     use AppResource::{Chain, Ledger, Pipeline, Service, Space, Topic};
     let closed = || forbidden(format!("{method} {path} is not offered to apps"));
     let writes = method != Method::GET;
@@ -84,6 +111,7 @@ pub fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> Result<(
             (Space, id, false)
         }
         ["spaces", id, "maps" | "events" | "documents" | "presence", ..] => (Space, id, writes),
+        ["spaces", id, "changes", _] if !writes => (Space, id, false),
         ["spaces", id, "authors"] => (Space, id, false),
         ["topics", name, "messages"] => (Topic, name, writes),
         ["services", name, _, ..] => (Service, name, true),
@@ -95,7 +123,8 @@ pub fn check_route(grants: &[AppGrant], method: &Method, path: &str) -> Result<(
         ["pipelines", name, "results"] if !writes => (Pipeline, name, false),
         _ => return Err(closed()),
     };
-    check(grants, kind, &percent_decode_str(id).decode_utf8().map_err(|_| closed())?, writes)
+    check(grants, kind, &percent_decode_str(id).decode_utf8().map_err(|_| closed())?, writes)?;
+    Ok(writes)
 }
 
 pub(super) fn check(

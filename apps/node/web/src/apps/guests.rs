@@ -16,10 +16,11 @@ use aether_node_spaces::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{grants, invalid, random_id, registry::Record};
+use super::{forbidden, grants, invalid, random_id, registry::Record};
 
 const TOKEN: Domain = Domain::new("aether 2026-12 app invite v1");
 pub(super) const MAX_INVITES: usize = 1000;
+const MAX_GROUP_LINKS: usize = 32;
 /// The most spaces that an app's pages create or join.
 pub(super) const MAX_SPACES: usize = 256;
 
@@ -29,16 +30,50 @@ pub(super) struct Invite {
     pub(super) write: bool,
     /// In seconds since 1970.
     expires: Option<u64>,
+    /// The hash of the group link by which the guest came.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) group: Option<String>,
+}
+
+/// A link that makes several guests, each on the terms of its invite.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct GroupLink {
+    pub(super) invite: Invite,
+    uses_left: u32,
+}
+
+/// Hashes are compared in place of tokens, so that timing reveals nothing.
+pub(super) fn token_hash(token: &str) -> String {
+    TOKEN.hash(token.as_bytes()).to_string()
+}
+
+/// Returns a key with a name and a random ending.
+pub(super) fn random_key(name: &str) -> Result<String, Problem> {
+    let random = u32::from_str_radix(&random_id()?[..8], 16).expect("an id is hexadecimal");
+    Ok(namesake(name, random))
+}
+
+/// Browsers don't send a fragment, so no proxy logs the token.
+pub(super) fn link_with(origin: &str, token: &str) -> String {
+    format!("{origin}/_aether/invite#{token}")
 }
 
 impl Invite {
+    /// An earlier invite that is still valid passes its token on.
+    fn new(earlier: Option<Self>, write: bool, seconds: Option<u64>) -> Result<Self, Problem> {
+        let earlier = earlier.filter(Self::is_valid);
+        let group = earlier.as_ref().and_then(|earlier| earlier.group.clone());
+        let token = earlier.map_or_else(random_id, |earlier| Ok(earlier.token))?;
+        let expires = seconds.map(|seconds| wall_now().as_secs().saturating_add(seconds));
+        Ok(Self { token, write, expires, group })
+    }
+
     pub(super) fn is_valid(&self) -> bool {
         self.expires.is_none_or(|at| wall_now().as_secs() < at)
     }
 
-    /// Browsers don't send a fragment, so no proxy logs the token.
     pub(super) fn link(&self, origin: &str) -> String {
-        format!("{origin}/_aether/invite#{}", self.token)
+        link_with(origin, &self.token)
     }
 }
 
@@ -53,7 +88,7 @@ pub(super) struct AppSpace {
 }
 
 pub(super) fn link_hash(link: &str) -> String {
-    TOKEN.hash(link.split_whitespace().collect::<String>().to_lowercase().as_bytes()).to_string()
+    token_hash(&link.split_whitespace().collect::<String>().to_lowercase())
 }
 
 impl AppSpace {
@@ -69,6 +104,10 @@ impl AppSpace {
         self.members.insert(user.unwrap_or_default().to_owned(), write);
     }
 
+    pub(super) fn expel(&mut self, user: Option<&str>) {
+        self.members.remove(user.unwrap_or_default());
+    }
+
     /// Returns whether a user writes, if they are let in at all.
     fn right_of(&self, user: Option<&str>) -> Option<bool> {
         let invited = self.members.get(user.unwrap_or_default()).copied();
@@ -77,13 +116,63 @@ impl AppSpace {
 }
 
 impl Record {
-    /// Returns the guest with a valid token. Hashes are compared, so that timing reveals nothing.
+    pub(super) fn index_tokens(&mut self) {
+        let row = |(guest, invite): (&String, &Invite)| (token_hash(&invite.token), guest.clone());
+        self.by_token = self.invites.iter().map(row).collect();
+    }
+
+    /// Returns the guest with a valid token.
     pub(super) fn guest_with(&self, token: &str) -> Option<String> {
-        let hash = TOKEN.hash(token.as_bytes());
-        let mut valid = self.invites.iter().filter(|(_, invite)| invite.is_valid());
-        valid
-            .find(|(_, one)| TOKEN.hash(one.token.as_bytes()) == hash)
-            .map(|(name, _)| name.clone())
+        let guest = self.by_token.get(&token_hash(token))?;
+        self.invites.get(guest)?.is_valid().then(|| guest.clone())
+    }
+
+    pub(super) fn valid_group_links(&self) -> impl Iterator<Item = (&String, &GroupLink)> {
+        self.group_links.iter().filter(|(_, link)| link.invite.is_valid())
+    }
+
+    /// Returns the name of the valid group link with a token.
+    pub(super) fn group_with(&self, token: &str) -> Option<String> {
+        let hash = token_hash(token);
+        let found =
+            self.valid_group_links().find(|(_, link)| token_hash(&link.invite.token) == hash);
+        found.map(|(name, _)| name.clone())
+    }
+
+    /// Makes a group link. One with that name keeps its token, on the new terms.
+    pub(super) fn invite_group(
+        &mut self,
+        name: String,
+        uses: u32,
+        write: bool,
+        seconds: Option<u64>,
+    ) -> Result<&Invite, Problem> {
+        self.group_links.retain(|_, link| link.invite.is_valid());
+        let earlier = self.group_links.remove(&name).map(|link| link.invite);
+        let is_valid = (1..=MAX_INVITES).contains(&(uses as usize)) && name.len() <= MAX_GUEST;
+        if self.group_links.len() >= MAX_GROUP_LINKS || !is_valid {
+            return Err(invalid(format!(
+                "can't make a group link with {uses} uses: the limits are {MAX_GROUP_LINKS} \
+                 links, 1 to {MAX_INVITES} uses, and names of {MAX_GUEST} bytes"
+            )));
+        }
+        let link = GroupLink { invite: Invite::new(earlier, write, seconds)?, uses_left: uses };
+        Ok(&self.group_links.entry(name).or_insert(link).invite)
+    }
+
+    /// Makes a guest by a group link's token, and returns the guest's own token.
+    pub(super) fn join_group(&mut self, token: &str, name: &str) -> Result<String, Problem> {
+        let ended = || forbidden("the link has expired or is used up: ask for a new one");
+        let group = self.group_with(token).ok_or_else(ended)?;
+        let mut link = self.group_links.remove(&group).ok_or_else(ended)?;
+        let own = random_id()?;
+        let invite = Invite { token: own.clone(), group: Some(token_hash(token)), ..link.invite };
+        self.add_guest(self.new_guest(random_key(name)?)?, invite)?;
+        link.uses_left -= 1;
+        if link.uses_left > 0 {
+            self.group_links.insert(group, link);
+        }
+        Ok(own)
     }
 
     /// Returns the key for a new guest. A guest whose invite has ended may still have spaces.
@@ -92,16 +181,15 @@ impl Record {
         if !self.invites.contains_key(&name) && !self.spaces.values().any(has_rights) {
             return Ok(name);
         }
-        let random = u32::from_str_radix(&random_id()?[..8], 16).expect("an id is hexadecimal");
-        Ok(namesake(&name, random))
+        random_key(&name)
     }
 
-    /// Ends the invites of all guests with a name, or of the guest with this key. Returns whether
-    /// there were any.
-    pub(super) fn uninvite(&mut self, name: &str) -> bool {
-        let before = self.invites.len();
-        self.invites.retain(|guest, _| guest != name && guest_name(guest) != name);
-        self.invites.len() < before
+    /// Ends the invites of all guests with a name, or of the guest with this key. Returns their keys.
+    pub(super) fn uninvite(&mut self, name: &str) -> Vec<String> {
+        let is_meant = |guest: &&String| *guest == name || guest_name(guest) == name;
+        let ended: Vec<_> = self.invites.keys().filter(is_meant).cloned().collect();
+        self.invites.retain(|guest, _| !ended.contains(guest));
+        ended
     }
 
     /// Invites a guest. One who has a valid invite keeps the token, on the new terms.
@@ -111,27 +199,28 @@ impl Record {
         write: bool,
         seconds: Option<u64>,
     ) -> Result<&Invite, Problem> {
+        let invite = Invite::new(self.invites.remove(&guest), write, seconds)?;
+        self.add_guest(guest, invite)
+    }
+
+    fn add_guest(&mut self, guest: String, invite: Invite) -> Result<&Invite, Problem> {
         self.invites.retain(|_, invite| invite.is_valid());
-        let token =
-            self.invites.remove(&guest).map_or_else(random_id, |invite| Ok(invite.token))?;
         if self.invites.len() >= MAX_INVITES || !(1..=MAX_GUEST).contains(&guest.len()) {
             return Err(invalid(format!(
                 "can't invite this guest: the limits are {MAX_INVITES} guests, and names of 1 to \
                  {MAX_GUEST} bytes"
             )));
         }
-        let expires = seconds.map(|seconds| wall_now().as_secs().saturating_add(seconds));
-        Ok(self.invites.entry(guest).or_insert(Invite { token, write, expires }))
+        Ok(self.invites.entry(guest).or_insert(invite))
     }
 
     /// Shuts a user out of a space. For one that all guests have, that ends the invite.
     pub(super) fn expel(&mut self, space: &str, user: Option<&str>) {
-        let name = user.unwrap_or_default();
         if let Some(space) = self.spaces.get_mut(space) {
-            space.members.remove(name);
+            space.expel(user);
         }
         if self.grants.iter().any(|grant| grant.id == space) {
-            self.invites.remove(name);
+            self.invites.remove(user.unwrap_or_default());
         }
     }
 

@@ -3,7 +3,7 @@
 //! The map `aether apps` of a space has a row for each app and device that uses it. A device gives
 //! the space to its app only if a device of the same person wrote such a row, and never to guests.
 
-use aether_crdt::{Map, NodeKind, Space};
+use aether_crdt::{Map, NodeKind, Space, WriteError};
 use aether_mesh::PeerId;
 use aether_task::spawn_blocking;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,8 @@ use super::{
     guests::{AppSpace, MAX_SPACES},
 };
 
+const MAP: &str = "aether apps";
+
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Hint {
     publisher: PeerId,
@@ -21,7 +23,24 @@ struct Hint {
 }
 
 fn hints(space: &Space) -> Map<String, Hint> {
-    space.map("aether apps")
+    space.map(MAP)
+}
+
+/// The row with the name that a page has given a space since it was created.
+const TITLE: &str = "title";
+
+/// What stands between a title and the random digits that keep it from another space's name.
+pub(super) const SEPARATOR: &str = " #";
+
+/// Returns the name that a page gave a space.
+pub(super) fn title(space: &Space) -> String {
+    let first = space.name().rsplit_once(SEPARATOR).map_or(space.name(), |(title, _)| title);
+    let renamed = space.map::<String, String>(MAP).get(&TITLE.to_owned());
+    renamed.ok().flatten().unwrap_or_else(|| first.to_owned())
+}
+
+pub(super) async fn rename(space: &Space, title: String) -> Result<(), WriteError> {
+    space.map::<String, String>(MAP).put(&TITLE.to_owned(), &title).await
 }
 
 fn key(app: &str, device: PeerId) -> String {
@@ -31,7 +50,7 @@ fn key(app: &str, device: PeerId) -> String {
 impl AppHost {
     /// Returns this node and its person's devices. A recovery removes the earlier ones, whose rows
     /// must still count.
-    fn own_devices(&self) -> Vec<PeerId> {
+    pub(super) fn own_devices(&self) -> Vec<PeerId> {
         let nodes = self.resources.spaces.people().me().into_iter().flat_map(|me| me.nodes);
         let devices = nodes.filter(|node| node.kind == NodeKind::Device).map(|node| node.peer);
         devices.chain([self.node.id()]).collect()

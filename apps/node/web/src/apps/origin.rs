@@ -9,7 +9,7 @@
 //! | `/_aether/spaces`, `/_aether/spaces/ID/…` | creating and joining [spaces], and their [members] |
 //! | `/_aether/spaces/ID/receipts`, `…/replays` | [receipts] and [replays] of lost writes |
 //! | `/_aether/files` | the list of the app's files |
-//! | `/_aether/invite` | the page that turns a visitor's link into a cookie |
+//! | `/_aether/invite`, `…/sign-up`, `…/logout` | a visitor's [login] |
 //! | `/_aether/client.js`, `/_aether/worker.js` | the npm package, and its service worker |
 //! | any other | the app's [files] |
 
@@ -18,6 +18,8 @@ mod blobs;
 mod compression;
 mod files;
 pub(super) mod guard;
+pub(super) mod limits;
+mod login;
 mod members;
 pub(super) mod proxy;
 mod receipts;
@@ -27,6 +29,7 @@ mod session;
 mod socket;
 mod spaces;
 mod visit;
+mod writes;
 
 use std::sync::Arc;
 
@@ -55,15 +58,17 @@ use tokio::sync::Mutex;
 use self::{
     compression::Compressor,
     files::Folders,
+    limits::Limits,
     session::Session,
     visit::{Visit, Way},
+    writes::Claims,
 };
 use super::{
     AppHost, LOOKUP_TIMEOUT, WALLET, random_id,
     urls::{GUEST_LABEL, Pattern},
 };
 
-/// The most WebSockets of the node's user, and the most of all visitors.
+/// The most WebSockets of the node's user, and the most of all guests.
 const MAX_SOCKETS: usize = 256;
 /// The same for files that are being replayed, which are held in memory.
 const MAX_REPLAYS: usize = 2;
@@ -87,6 +92,8 @@ pub(super) struct Origins {
     replaying: Mutex<()>,
     owner: Audience,
     visitors: Audience,
+    limits: Limits,
+    claims: Claims,
 }
 
 /// What differs between the node's user and visitors.
@@ -118,6 +125,8 @@ impl Origins {
             replaying: Mutex::default(),
             owner: audience(true),
             visitors: audience(false),
+            limits: Limits::new(),
+            claims: Claims::default(),
         })
     }
 
@@ -155,7 +164,7 @@ impl Origins {
         Router::new()
             .fallback(move |request: Request| {
                 let (app, way) = place(request.headers());
-                answer(Visit::new(origins, app, way, request.headers()), request)
+                answer(Visit::new(origins, app, way, &request), request)
             })
             .layer(middleware::from_fn(conditions::evaluate))
     }
@@ -163,8 +172,9 @@ impl Origins {
 
 async fn answer(visit: Visit, request: Request) -> Response {
     let present = refusal::presenter(request.headers());
+    let outside = visit.outside_origins();
     let mut response = Box::pin(route(visit, request)).await.unwrap_or_else(present);
-    guard::confine(response.headers_mut());
+    guard::confine(response.headers_mut(), &outside);
     response
 }
 
@@ -181,6 +191,8 @@ async fn route(visit: Visit, request: Request) -> Result<Response, Problem> {
         let router = if uses_ledger { &visit.origins.api } else { &visit.audience().wallet };
         return Ok(call(router, request).await);
     }
+    let limits = visit.who().ok().and_then(|who| visit.limits(&who));
+    let (slot, _permit) = limits.map(|limits| limits.request()).transpose()?.unzip();
     let Some(path) = path.strip_prefix("/_aether/") else {
         return match visit.source()? {
             (AppSource::Proxy(url), _) => proxy::forward(&url, request).await,
@@ -188,7 +200,7 @@ async fn route(visit: Visit, request: Request) -> Result<Response, Problem> {
         };
     };
     match (request.method().as_str(), path.split_once('/').unwrap_or((path, ""))) {
-        ("GET", ("socket", "")) => socket::accept(visit, request).await,
+        ("GET", ("socket", "")) => socket::accept(visit, slot, request).await,
         ("GET", ("session", "")) => Ok(Json(Session::read(&visit).await?).into_response()),
         ("GET", ("files", "")) => {
             let (source, versions) = visit.source()?;
@@ -204,7 +216,9 @@ async fn route(visit: Visit, request: Request) -> Result<Response, Problem> {
         }
         ("GET", ("invite", "")) => Ok(Html(INVITE_PAGE).into_response()),
         ("GET", ("invite.js", "")) => Ok(page(JAVASCRIPT, INVITE_SCRIPT).into_response()),
-        ("POST", ("invite", "")) => visit.set_cookie(),
+        ("POST", ("invite", "")) => login::open_link(&visit),
+        ("POST", ("sign-up", "")) => login::sign_up(&visit, request).await,
+        ("POST", ("logout", "")) => Ok(login::log_out(&visit)),
         ("GET", ("client.js", "")) => compress(page(JAVASCRIPT, CLIENT).into_response()).await,
         ("GET", ("worker.js", "")) => {
             Ok(([("service-worker-allowed", "/")], page(JAVASCRIPT, WORKER)).into_response())

@@ -1,7 +1,7 @@
 //! The node's apps with their grants and invites, which `apps.json` in the data folder keeps.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -21,8 +21,9 @@ use tokio::sync::{Mutex, watch};
 
 use super::{
     WALLET,
+    door::Door,
     grants::{MAX_GRANTS, Target},
-    guests::{AppSpace, Invite},
+    guests::{AppSpace, GroupLink, Invite},
     invalid,
     link::Series,
     random_id,
@@ -62,6 +63,16 @@ pub(super) struct Record {
     pub(super) offers: BTreeMap<Target, Offer>,
     /// By the name of the guest.
     pub(super) invites: BTreeMap<String, Invite>,
+    /// The guests, by the hashes of their tokens.
+    #[serde(skip)]
+    pub(super) by_token: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) group_links: BTreeMap<String, GroupLink>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) door: Option<Door>,
+    /// The maps in which guests change only what they wrote.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) author_only: BTreeSet<String>,
     /// What its pages have asked for, and whether to write. They ask on each connection.
     #[serde(skip)]
     pub(super) wants: BTreeMap<Target, bool>,
@@ -125,6 +136,15 @@ impl Record {
         self.releases.truncate(MAX_RELEASES);
     }
 
+    /// Updates what follows from the other fields.
+    fn settle(&mut self) {
+        if self.awaited_grants().next().is_none() {
+            self.accepted = None;
+        }
+        self.narrow_door();
+        self.index_tokens();
+    }
+
     /// Releases the source, unless it is a draft.
     fn release_source(&mut self) {
         if let AppSource::Files(files) = &self.source {
@@ -139,6 +159,10 @@ pub(super) struct Apps {
     pub(super) served: BTreeMap<String, Record>,
     /// The publishers of removed apps. Browsers still have what was stored at those origins.
     pub(super) removed: BTreeMap<String, PeerId>,
+    /// The id that the node's user had in apps before they had a person: this node's, or that of
+    /// their first device.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) first_id: Option<PeerId>,
 }
 
 impl Apps {
@@ -185,6 +209,10 @@ impl Apps {
             spaces: BTreeMap::new(),
             offers: BTreeMap::new(),
             invites: BTreeMap::new(),
+            by_token: BTreeMap::new(),
+            group_links: BTreeMap::new(),
+            door: None,
+            author_only: BTreeSet::new(),
             wants: BTreeMap::new(),
             visitor_wants: BTreeMap::new(),
         });
@@ -222,6 +250,19 @@ pub fn stored_access(data: &Path) -> anyhow::Result<Vec<StoredAccess>> {
             kind: "guest",
             what: format!("{guest} {} in the app {app}", right(invite.write)),
             revoke: format!("aether app uninvite {app} {}", quote(guest)),
+        }));
+        all.extend(record.valid_group_links().map(|(group, link)| StoredAccess {
+            kind: "guest",
+            what: format!(
+                "anybody with the link {group} {} in the app {app}",
+                right(link.invite.write)
+            ),
+            revoke: format!("aether app uninvite {app} {}", quote(group)),
+        }));
+        all.extend(record.door.as_ref().map(|_| StoredAccess {
+            kind: "grant",
+            what: format!("by which anybody uses the app {app}, and its visitors write"),
+            revoke: format!("aether app door {app} --shut"),
         }));
         all.extend(record.grants.iter().map(|grant| {
             let target = Target::of(grant).to_string();
@@ -266,6 +307,7 @@ impl Registry {
                 app.releases.extend(published(name).map(|files| files.to_string()));
             }
             app.release_source();
+            app.index_tokens();
         }
         Ok(Self { apps: watch::Sender::new(apps), file: Arc::new(Mutex::new(path)) })
     }
@@ -282,6 +324,11 @@ impl Registry {
         self.apps.subscribe()
     }
 
+    /// Has open pages check whether they may still use what they do.
+    pub(super) fn announce(&self) {
+        self.apps.send_modify(|_| {});
+    }
+
     /// Makes a change, which takes effect once it is synced. No other change runs meanwhile.
     pub(super) async fn change<T>(
         &self,
@@ -290,9 +337,7 @@ impl Registry {
         let path = Arc::clone(&self.file).lock_owned().await;
         let mut apps = self.read(Apps::clone);
         let result = change(&mut apps)?;
-        for app in apps.served.values_mut().filter(|app| app.awaited_grants().next().is_none()) {
-            app.accepted = None;
-        }
+        apps.served.values_mut().for_each(Record::settle);
         let current = self.apps.clone();
         // The thread goes on if the client leaves, so the file and the memory stay equal.
         let saved = aether_task::spawn_blocking(move || {

@@ -44,9 +44,11 @@ pub(super) async fn keep_current(host: Arc<AppHost>) {
     let mut changes = host.registry.changes();
     loop {
         if host.registry.read(|apps| !apps.served.is_empty() || !apps.removed.is_empty()) {
-            for space in host.resources.spaces.list().await.unwrap_or_default() {
+            let spaces = host.resources.spaces.list().await.unwrap_or_default();
+            host.learn_own_id(&spaces).await;
+            for space in spaces {
                 // A node that only reads can't name its guests.
-                let hinted = host.write_hints(&space).await;
+                let hinted = host.write_hints(&space).await.and(host.state_own_id(&space).await);
                 if let Err(error) = update(&host, &space).await.and(hinted) {
                     tracing::debug!(space = %space.id(), %error, "failed to name its users");
                 }

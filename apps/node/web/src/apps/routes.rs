@@ -2,6 +2,7 @@
 //! node.
 
 mod access;
+mod public;
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,9 @@ pub(super) fn table() -> Routes {
         .admin(routes!(access::deny))
         .admin(routes!(access::grant, access::revoke))
         .admin(routes!(access::invite, access::uninvite))
+        .admin(routes!(public::open_door, public::shut_door))
+        .admin(routes!(public::visitors))
+        .admin(routes!(public::protect, public::unprotect))
         .pages("/apps", pages)
 }
 
@@ -83,6 +87,10 @@ fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
         visitor_requests,
         release: app.served_releases().into_iter().next(),
         is_following: app.series.as_ref().is_some_and(|series| series.is_followed),
+        visitors_url: api.urls.for_visitors(name, host(headers)).ok(),
+        door: app.describe_door(),
+        author_only: app.author_only.iter().cloned().collect(),
+        group_links: app.valid_group_links().map(|(name, _)| name.clone()).collect(),
         _non_exhaustive: (),
     }
 }
@@ -219,10 +227,9 @@ async fn remove(State(api): State<Api>, Path(name): Path<String>) -> Result<Stat
     let _turn = api.turn.lock().await;
     let removed = api.registry.change(|apps| {
         apps.removed.insert(name.clone(), apps.get(&name)?.publisher);
-        apps.served.remove(&name);
-        Ok(())
+        Ok(apps.served.remove(&name).map(|app| app.instance))
     });
-    removed.await?;
+    api.visitors.clear(&removed.await?.unwrap_or_default()).await?;
     for pin in Pin::ALL {
         pin.release(&api.node().blobs(), &name, &[]).await;
     }

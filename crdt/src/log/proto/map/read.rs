@@ -191,8 +191,15 @@ pub fn scan<'a, R: Base>(
     keys: Keys<'_>,
     rows: &'a R,
 ) -> impl Iterator<Item = Result<(Vec<u8>, Alive), R::Error>> + use<'a, R> {
+    let (from, below) = bounds(collection, keys);
+    let collection = *collection;
+    rows.scan(&from, below.as_deref()).map(move |row| read_row(&collection, row?, rows))
+}
+
+/// Returns the first row of some keys, and the row after their last.
+pub(crate) fn bounds(collection: &Collection, keys: Keys<'_>) -> (Vec<u8>, Option<Vec<u8>>) {
     let all = rows::keys_of(collection);
-    let (from, below) = match keys {
+    match keys {
         Keys::All => (all.clone(), prefix_end(&all)),
         Keys::Prefix(prefix) => {
             let all = rows::key(collection, prefix);
@@ -202,13 +209,17 @@ pub fn scan<'a, R: Base>(
         Keys::Range { from, below } => {
             (rows::key(collection, from), Some(rows::key(collection, below)))
         }
-    };
-    let collection = *collection;
-    rows.scan(&from, below.as_deref()).map(move |row| {
-        let (row, value) = row?;
-        let (_, key) = rows::read_key(&row);
-        Ok((key.to_vec(), Alive::of(&collection, key, &value, rows)?))
-    })
+    }
+}
+
+/// Reads a row within the [`bounds`] of a collection's keys.
+pub(crate) fn read_row<R: Base>(
+    collection: &Collection,
+    (row, value): (Vec<u8>, Vec<u8>),
+    rows: &R,
+) -> Result<(Vec<u8>, Alive), R::Error> {
+    let (_, key) = rows::read_key(&row);
+    Ok((key.to_vec(), Alive::of(collection, key, &value, rows)?))
 }
 
 /// Like [`scan`], for all keys of all collections.

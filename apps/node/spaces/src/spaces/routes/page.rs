@@ -32,10 +32,12 @@ const MAX_BYTES: usize = 4 << 20;
 pub(super) struct PageQuery {
     prefix: String,
     after: Option<String>,
+    before: Option<String>,
+    reverse: bool,
     limit: Option<usize>,
 }
 
-/// Returns a page of a map, in ascending byte order of the keys. A page ends after 4 MiB, even if
+/// Returns a page of a map, in byte order of the keys. A page ends after 4 MiB, even if
 /// the limit isn't reached.
 #[utoipa::path(get, path = "/v1/spaces/{space}/maps/{map}",
     params(
@@ -44,6 +46,9 @@ pub(super) struct PageQuery {
         ("prefix" = Option<String>, Query, description = "Only keys with this prefix."),
         ("after" = Option<String>, Query,
             description = "Only keys after this one: the previous page's `next`."),
+        ("before" = Option<String>, Query, description = "Only keys before this one."),
+        ("reverse" = Option<bool>, Query,
+            description = "Start with the last key. `next` is then the next page's `before`."),
         ("limit" = Option<usize>, Query, description = "100 by default, 1,000 at most."),
     ),
     responses(
@@ -67,9 +72,10 @@ fn read(
     limit: usize,
 ) -> Result<MapPage, LookupError> {
     let mut page = MapPage { entries: Vec::new(), next: None, unreadable: 0 };
-    let Some(keys) = keys(&query.prefix, query.after.as_deref()) else { return Ok(page) };
+    let keys = keys(&query.prefix, query.after.as_deref(), query.before.as_deref());
+    let Some(mut items) = keys.map(|keys| map.range(keys)) else { return Ok(page) };
     let mut bytes = 0;
-    for item in map.range(keys) {
+    while let Some(item) = if query.reverse { items.next_back() } else { items.next() } {
         let (key, AnyJson(value)) = match item {
             Ok((key, value)) => (String::from_utf8(key), value),
             Err(LookupError::Store(error)) => return Err(error.into()),
@@ -97,23 +103,16 @@ fn read(
 /// The bounds of a key range.
 type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-/// Returns the range of keys with `prefix` that follow `after`; `None` if there can't be any.
-fn keys(prefix: &str, after: Option<&str>) -> Option<Bounds> {
-    let from = match after {
-        Some(after) if after >= prefix && !after.starts_with(prefix) => return None,
-        Some(after) if after >= prefix => Bound::Excluded(after.into()),
-        _ => Bound::Included(prefix.into()),
-    };
+/// Returns the range of keys with `prefix` between two others; `None` if there can't be any.
+fn keys(prefix: &str, after: Option<&str>, before: Option<&str>) -> Option<Bounds> {
+    let from = after.map(|after| format!("{after}\0")).unwrap_or_default().max(prefix.to_owned());
     // The smallest key past the prefix. UTF-8 never contains 0xff, so this can't overflow.
-    let mut below = Vec::from(prefix);
-    let below = match below.last_mut() {
-        Some(last) => {
-            *last += 1;
-            Bound::Excluded(below)
-        }
-        None => Bound::Unbounded,
-    };
-    Some((from, below))
+    let past_prefix =
+        prefix.as_bytes().split_last().map(|(last, start)| [start, &[last + 1]].concat());
+    let below = past_prefix.into_iter().chain(before.map(Vec::from)).min();
+    let is_empty = below.as_deref().is_some_and(|below| below <= from.as_bytes());
+    let below = below.map_or(Bound::Unbounded, Bound::Excluded);
+    (!is_empty).then(|| (Bound::Included(from.into()), below))
 }
 
 #[cfg(test)]
@@ -123,16 +122,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_range_holds_what_begins_so_and_is_behind() {
+    fn a_range_holds_the_keys_with_its_prefix_between_its_ends() {
         let all = ["", "a", "b", "b/", "b/1", "b/2", "b0", "c", "\u{10ffff}"];
+        let ends = || all.map(Some).into_iter().chain([None]);
         for prefix in ["", "b", "b/", "z", "\u{10ffff}"] {
-            for after in all.map(Some).into_iter().chain([None]) {
-                let range = keys(prefix, after);
+            for (after, before) in ends().flat_map(|after| ends().map(move |end| (after, end))) {
+                let range = keys(prefix, after, before);
                 for key in all {
-                    let expected = key.starts_with(prefix) && after.is_none_or(|a| key > a);
-                    let bytes = Vec::from(key);
-                    let found = range.as_ref().is_some_and(|range| range.contains(&bytes));
-                    assert_eq!(found, expected, "{key:?} of {prefix:?} after {after:?}");
+                    let is_between =
+                        after.is_none_or(|end| key > end) && before.is_none_or(|end| key < end);
+                    let found = range.as_ref().is_some_and(|range| range.contains(&Vec::from(key)));
+                    let expected = key.starts_with(prefix) && is_between;
+                    assert_eq!(found, expected, "{key:?} of {prefix:?} in {after:?}..{before:?}");
                 }
             }
         }

@@ -11,7 +11,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{MAX_PATTERN, REGISTER, VISIT};
+use super::{
+    MAX_PATTERN, REGISTER, TUNNELS, VISIT,
+    tunnels::{self, Duplex},
+};
 use crate::apps::{AppHost, origin::Origins, run_until_stop, serve_streams, urls::Pattern};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -69,10 +72,12 @@ pub(in crate::apps) async fn take_visitors(
     if host.urls.edge.is_none() {
         return Ok(());
     }
-    let incoming = host.node.accept_streams(VISIT).await?;
-    let origins = Arc::clone(origins);
-    let visit = move |stream| serve(Arc::clone(&origins), stream);
-    run_until_stop(listeners, serve_streams(incoming, MAX_VISITS, visit));
+    for name in [VISIT, TUNNELS] {
+        let incoming = host.node.accept_streams(name).await?;
+        let origins = Arc::clone(origins);
+        let visit = move |stream| take(Arc::clone(&origins), stream, name == TUNNELS);
+        run_until_stop(listeners, serve_streams(incoming, MAX_VISITS, visit));
+    }
     let host = Arc::clone(host);
     run_until_stop(listeners, async move {
         while let Some(edge) = &host.urls.edge {
@@ -84,8 +89,17 @@ pub(in crate::apps) async fn take_visitors(
     Ok(())
 }
 
-async fn serve(origins: Arc<Origins>, stream: Stream) -> Option<()> {
-    let edge = origins.host.urls.edge.as_ref().filter(|edge| edge.peer == stream.peer())?;
+async fn take(origins: Arc<Origins>, stream: Stream, has_tunnels: bool) -> Option<()> {
+    origins.host.urls.edge.as_ref().filter(|edge| edge.peer == stream.peer())?;
+    if !has_tunnels {
+        return serve(origins, Box::new(stream)).await;
+    }
+    tunnels::accept(stream, move |tunnel| serve(Arc::clone(&origins), Box::new(tunnel))).await;
+    Some(())
+}
+
+async fn serve(origins: Arc<Origins>, stream: Box<dyn Duplex>) -> Option<()> {
+    let edge = origins.host.urls.edge.as_ref()?;
     let service = TowerToHyperService::new(origins.edge_router(edge.pattern().ok()?));
     serve_http_until(stream, edge.peer, pending(), |request| service.call(request)).await;
     Some(())

@@ -14,25 +14,39 @@ use axum::{
     Router,
     body::Body,
     extract::Request,
-    http::{StatusCode, header},
+    http::{HeaderValue, StatusCode, header},
     response::Response,
 };
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use tokio::{net::TcpListener, sync::watch, time::timeout};
+use tokio::{
+    net::TcpListener,
+    sync::{OwnedSemaphorePermit, watch},
+    time::timeout,
+};
 
-use super::{MAX_PATTERN, REGISTER, VISIT};
+use super::{
+    MAX_PATTERN, REGISTER, VISIT,
+    tunnels::{Duplex, MAX_TUNNELS, Tunnels},
+};
 use crate::apps::{
     config::AppsSettings,
-    origin::{guard::host, proxy::Tunnel, refusal},
+    origin::{
+        guard::host,
+        limits::{FORWARDED_FOR, address_of},
+        proxy::Tunnel,
+        refusal,
+    },
     run_until_stop, serve_streams,
     urls::Pattern,
 };
 
-/// The most pages and other requests of one home node at a time. Each takes one of the 100 streams
-/// of the connection to it.
-const MAX_PAGES: usize = 48;
-const MAX_REQUESTS: usize = 24;
+/// The most requests of one home node at a time, besides its pages.
+const MAX_REQUESTS: usize = 512;
+const MAX_PAGES: usize = MAX_TUNNELS as usize - MAX_REQUESTS;
+/// The same for a node of an earlier release, to which each takes one of 100 streams.
+const MAX_STREAM_REQUESTS: usize = 24;
+const MAX_STREAM_PAGES: usize = 48;
 const MAX_REGISTRATIONS: usize = 4096;
 /// How long the node may take to answer, which includes the time of an upload.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -48,8 +62,29 @@ struct Home {
     pattern: Pattern,
     /// Each open registration has a receiver.
     registrations: watch::Sender<()>,
+    tunnels: Tunnels,
+    in_tunnels: Room,
+    on_streams: Room,
+}
+
+struct Room {
     pages: Limiter,
     requests: Limiter,
+}
+
+impl Room {
+    fn new(pages: usize, requests: usize) -> Self {
+        Self { pages: Limiter::new(pages), requests: Limiter::new(requests) }
+    }
+
+    async fn admit(&self, is_page: bool) -> Result<OwnedSemaphorePermit, Problem> {
+        let full = || Problem::busy("too many pages are connected to this node: close some");
+        if is_page {
+            self.pages.try_acquire().ok_or_else(full)
+        } else {
+            self.requests.admit().await
+        }
+    }
 }
 
 /// Opens the listener for other nodes' visitors, if there is one.
@@ -65,8 +100,9 @@ pub(in crate::apps) async fn pass_visitors_on(
     let home = |pattern| Home {
         pattern,
         registrations: watch::Sender::new(()),
-        pages: Limiter::new(MAX_PAGES),
-        requests: Limiter::new(MAX_REQUESTS),
+        tunnels: Tunnels::default(),
+        in_tunnels: Room::new(MAX_PAGES, MAX_REQUESTS),
+        on_streams: Room::new(MAX_STREAM_PAGES, MAX_STREAM_REQUESTS),
     };
     let homes = settings.homes().map_err(Error::msg)?.into_iter();
     let homes = homes.map(|(peer, pattern)| (peer, home(pattern))).collect();
@@ -89,6 +125,9 @@ impl Edge {
     async fn register(self: Arc<Self>, stream: Stream) -> Option<()> {
         let home = self.homes.get(&stream.peer());
         let (mut writer, mut reader) = stream.into_frames(MAX_PATTERN);
+        if let Some(home) = home {
+            home.tunnels.reset().await;
+        }
         let _registration = home.map(|home| home.registrations.subscribe());
         let answer = home.map_or("", |home| home.pattern.as_str()).to_owned();
         let stay = async {
@@ -109,18 +148,20 @@ impl Edge {
         if home.registrations.is_closed() {
             return Err(away());
         }
-        let permit = Arc::new(match request.headers().contains_key(header::UPGRADE) {
-            true => home.pages.try_acquire().ok_or_else(|| {
-                Problem::busy(format!("{MAX_PAGES} pages are connected to this node: close some"))
-            })?,
-            false => home.requests.admit().await?,
-        });
-        let stream = self.node.open_stream(*peer, VISIT).await.map_err(|_| away())?;
+        let opener = home.tunnels.to(&self.node, *peer).await;
+        let room = if opener.is_some() { &home.in_tunnels } else { &home.on_streams };
+        let permit = Arc::new(room.admit(request.headers().contains_key(header::UPGRADE)).await?);
+        let stream: Box<dyn Duplex> = match opener {
+            Some(opener) => Box::new(opener.open().await.ok_or_else(away)?),
+            None => Box::new(self.node.open_stream(*peer, VISIT).await.map_err(|_| away())?),
+        };
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|_| away())?;
         let held = Arc::clone(&permit);
         #[expect(clippy::disallowed_methods, reason = "dropping the response ends the task")]
         aether_task::spawn(async move { (connection.with_upgrades().await, held) });
+        let client = HeaderValue::try_from(address_of(&request).to_string());
+        request.headers_mut().insert(FORWARDED_FOR, client.expect("an address is ASCII"));
         let tunnel = Tunnel::of(&mut request);
         let answer = timeout(ANSWER_TIMEOUT, sender.send_request(request)).await;
         let mut response = answer.ok().and_then(Result::ok).ok_or_else(away)?.map(Body::new);

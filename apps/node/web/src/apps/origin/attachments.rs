@@ -1,8 +1,13 @@
 //! The files of an app's spaces. They go by plain HTTP, so that pictures have URLs.
 
 use aether_node_api::{apps::AppResource, problem::Problem};
-use aether_node_spaces::spaces::routes::open_problem;
-use axum::{body::to_bytes, extract::Request, http::Method, response::Response};
+use aether_node_spaces::{spaces::routes::open_problem, users::guest_in};
+use axum::{
+    body::to_bytes,
+    extract::Request,
+    http::{Method, StatusCode},
+    response::Response,
+};
 use percent_encoding::percent_decode_str;
 
 use super::{
@@ -11,11 +16,10 @@ use super::{
     receipts::{self, Receipt},
     replays,
     visit::Visit,
+    writes,
 };
-use crate::apps::{forbidden, grants, invalid};
+use crate::apps::{authorship::FILES, forbidden, grants, invalid};
 
-/// The map that names a space's files.
-const NAMES: &str = "aether attachments";
 /// The largest file that a browser keeps for a replay.
 const MAX_REPLAY: usize = 64 << 20;
 
@@ -55,6 +59,17 @@ pub(super) async fn forward(
         .await
 }
 
+/// Refuses a write that names another user than the cookie does, as after a login in another tab.
+fn check_user(visit: &Visit, request: &Request) -> Result<(), Problem> {
+    let Some(stated) = text(request.headers(), "aether-user") else { return Ok(()) };
+    let stated = percent_decode_str(stated).decode_utf8_lossy();
+    let is_same = guest_in(&stated, visit.origins.host.node.id()) == visit.who()?.caller().guest();
+    is_same.then_some(()).ok_or_else(|| {
+        let detail = format!("this browser's user is no longer {stated:?}: reload the page");
+        Problem::new(StatusCode::PRECONDITION_FAILED, detail)
+    })
+}
+
 /// Puts or deletes a file. A request that has a receipt is a replay.
 async fn write(
     visit: &Visit,
@@ -62,10 +77,12 @@ async fn write(
     name: String,
     request: Request,
 ) -> Result<Response, Problem> {
+    check_user(visit, &request)?;
     let space = visit.origins.host.resources.spaces.get(space).await.map_err(open_problem)?;
     let Some(receipt) = text(request.headers(), receipts::HEADER) else {
         let removed = Vec::from_iter((request.method() == Method::DELETE).then_some(name));
-        return receipts::issue(&space, NAMES, removed, call(&visit.origins.api, request)).await;
+        let written = writes::call(visit, visit.who()?, request);
+        return receipts::issue(&space, FILES, removed, written).await;
     };
     let receipt = Receipt::try_from(receipt.to_owned()).map_err(invalid)?;
     let busy = || Problem::busy("too many files are being replayed: try again");
@@ -74,5 +91,5 @@ async fn write(
     let (head, body) = request.into_parts();
     let body = to_bytes(body, MAX_REPLAY).await.map_err(invalid)?;
     let write = |_| Ok(Request::from_parts(head, body.into()));
-    replays::replay(visit, &space, NAMES, [(name, receipt)].into(), write).await
+    replays::replay(visit, &space, FILES, [(name, receipt)].into(), write).await
 }

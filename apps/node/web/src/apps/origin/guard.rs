@@ -8,11 +8,17 @@ use axum::http::{HeaderMap, HeaderValue, Method, header};
 
 use crate::apps::forbidden;
 
-/// An app loads from its own origin and talks to it alone. Inline scripts are allowed for import
-/// maps and development servers.
-const POLICY: &str = "default-src 'self' data: blob:; style-src 'self' 'unsafe-inline'; \
-    script-src 'self' 'unsafe-inline' 'wasm-unsafe-eval'; worker-src 'self' blob:; \
-    object-src 'none'; base-uri 'self'; form-action 'self'; frame-ancestors 'none'";
+/// Returns the policy of an app that talks to its own origin and to these alone. It runs only its
+/// own scripts. Inline ones are allowed for import maps and development servers.
+fn policy(outside: &[String]) -> HeaderValue {
+    let outside: String = outside.iter().flat_map(|origin| [" ", origin]).collect();
+    let policy = format!(
+        "default-src 'self' data: blob:{outside}; style-src 'self' 'unsafe-inline'{outside}; \
+         script-src 'self' 'unsafe-inline' 'wasm-unsafe-eval'; worker-src 'self' blob:; \
+         object-src 'none'; base-uri 'self'; form-action 'self'; frame-ancestors 'none'"
+    );
+    HeaderValue::try_from(policy).unwrap_or_else(|_| self::policy(&[]))
+}
 
 pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
@@ -55,14 +61,14 @@ pub(super) fn check_caller(
 }
 
 /// Adds the headers of every response. Shared caches must keep none, since they check no invite.
-pub(super) fn confine(headers: &mut HeaderMap) {
+pub(super) fn confine(headers: &mut HeaderMap, outside: &[String]) {
     headers.remove("cdn-cache-control");
     headers.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN);
     if text(headers, "cache-control") != Some("no-store") {
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     }
+    headers.entry("content-security-policy").or_insert_with(|| policy(outside));
     for (name, value) in [
-        ("content-security-policy", POLICY),
         ("cross-origin-resource-policy", "same-origin"),
         ("x-content-type-options", "nosniff"),
         ("referrer-policy", "same-origin"),

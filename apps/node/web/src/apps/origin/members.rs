@@ -14,7 +14,7 @@ use aether_node_spaces::{
 };
 use axum::{
     Json,
-    extract::Request,
+    extract::{Query, Request},
     http::StatusCode,
     response::{IntoResponse as _, Response},
 };
@@ -22,7 +22,12 @@ use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{receipts, replays, session::role_in, spaces::read_json, visit::Visit};
+use super::{
+    receipts, replays,
+    session::role_in,
+    spaces::{self, read_json},
+    visit::Visit,
+};
 use crate::apps::{forbidden, grants, guests::link_hash, invalid};
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
@@ -35,6 +40,12 @@ struct NewInvite {
     role: SpaceRole,
     expires_in_seconds: Option<u64>,
     guest: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Expulsion {
+    #[serde(default)]
+    erase: bool,
 }
 
 #[derive(Serialize)]
@@ -53,7 +64,13 @@ pub(super) async fn answer(
     grants::check(&visit.grants()?, AppResource::Space, parts[0], false)?;
     let space = visit.origins.host.resources.spaces.get(parts[0]).await.map_err(open_problem)?;
     let method = request.method().clone();
+    let done = |()| StatusCode::NO_CONTENT.into_response();
     match (method.as_str(), &parts[1..]) {
+        ("DELETE", []) => spaces::delete(visit, &space).await.map(done),
+        ("POST", ["leave"]) => spaces::leave(visit, &space).await.map(done),
+        ("PUT", ["name"]) => {
+            spaces::rename(visit, &space, read_json(request).await?).await.map(done)
+        }
         ("GET", ["members"]) => Ok(Json(list(visit, &space).await?).into_response()),
         ("POST", ["invites"]) => {
             let link = invite(visit, &space, read_json(request).await?).await?;
@@ -66,8 +83,9 @@ pub(super) async fn answer(
         }
         ("POST", ["replays"]) => replays::replay_map(visit, &space, request).await,
         ("DELETE", ["members", user]) => {
-            expel(visit, &space, &percent_decode_str(user).decode_utf8_lossy()).await?;
-            Ok(StatusCode::NO_CONTENT.into_response())
+            let user = percent_decode_str(user).decode_utf8_lossy();
+            let Query(Expulsion { erase }) = Query::try_from_uri(request.uri()).map_err(invalid)?;
+            expel(visit, &space, &user, erase).await.map(done)
         }
         _ => Err(Problem::new(StatusCode::NOT_FOUND, format!("{method} spaces/{path} not found"))),
     }
@@ -83,6 +101,8 @@ fn check_manager(visit: &Visit, id: &str) -> Result<(), Problem> {
 
 /// Lists this node's users of a space, the others that have a role in it, and their guests.
 async fn list(visit: &Visit, space: &Space) -> Result<Vec<Member>, Problem> {
+    // The public gets no list.
+    visit.caller()?;
     let node = visit.origins.host.node.id();
     let id = space.id().to_string();
     let mut users = Users::of(space);
@@ -175,10 +195,31 @@ async fn make_link(
     change.await
 }
 
-async fn expel(visit: &Visit, space: &Space, user: &str) -> Result<(), Problem> {
+/// Expels a member, or removes a visitor who has signed up.
+async fn expel(visit: &Visit, space: &Space, user: &str, erase: bool) -> Result<(), Problem> {
+    let host = &visit.origins.host;
+    check_manager(visit, &space.id().to_string())?;
+    let guest = guest_in(user, host.node.id());
+    if erase && guest.is_none() {
+        return Err(invalid(format!("can't erase what {user:?} wrote: they are no guest here")));
+    }
+    let was_visitor = match guest.filter(|_| visit.is_owner()) {
+        Some(key) => host.remove_visitor(&visit.app, key).await?,
+        None => false,
+    };
+    if !was_visitor {
+        expel_member(visit, space, user).await?;
+    }
+    match guest.filter(|_| erase) {
+        Some(key) if was_visitor => host.erase_in_app(&visit.app, key).await.map(drop),
+        Some(key) => host.erase(space, key).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+async fn expel_member(visit: &Visit, space: &Space, user: &str) -> Result<(), Problem> {
     let host = &visit.origins.host;
     let id = space.id().to_string();
-    check_manager(visit, &id)?;
     let member = list(visit, space).await?.into_iter().find(|member| member.user.id == user);
     let missing = || Problem::new(StatusCode::NOT_FOUND, format!("{user:?} is not a member"));
     let SpaceUser { node, name, is_guest, .. } = member.ok_or_else(missing)?.user;

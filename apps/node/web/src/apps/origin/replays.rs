@@ -22,11 +22,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{
-    call_as,
     receipts::{Receipt, now},
     visit::Visit,
+    writes,
 };
-use crate::apps::{grants, invalid};
+use crate::apps::{door::is_public_map, forbidden, grants, invalid};
 
 const ROW: Domain = Domain::new("aether 2027-01 replay key v1");
 const MAX_BODY: usize = 4 << 20;
@@ -138,12 +138,14 @@ pub(super) async fn replay(
 ) -> Result<Response, Problem> {
     let _turn = visit.origins.replaying.lock().await;
     grants::check(&visit.grants()?, AppResource::Space, &space.id().to_string(), true)?;
-    let mut due: BTreeMap<_, _> = receipts.into_iter().map(|(key, one)| (key, one.time)).collect();
+    // A time in the future would beat the later writes of others.
+    let time = |(key, receipt): (String, Receipt)| (key, receipt.time.min(now()));
+    let mut due: BTreeMap<_, _> = receipts.into_iter().map(time).collect();
     let mut outcomes = refusals(space, map, due.clone()).await.map_err(Problem::busy)?;
     due.retain(|key, _| !outcomes.contains_key(key));
     if !due.is_empty() {
         let request = write(due.keys().cloned().collect())?;
-        let response = call_as(visit.caller()?, &visit.origins.api, request).await;
+        let response = writes::call(visit, visit.who()?, request).await;
         if !response.status().is_success() {
             return Ok(response);
         }
@@ -163,6 +165,9 @@ pub(super) async fn replay_map(
 ) -> Result<Response, Problem> {
     let body = to_bytes(request.into_body(), MAX_BODY).await.map_err(invalid)?;
     let MapReplay { map, receipts, mut put } = serde_json::from_slice(&body).map_err(invalid)?;
+    if visit.who()?.is_public() && !is_public_map(&map) {
+        return Err(forbidden(format!("the map {map:?} is only for invited guests")));
+    }
     let name = utf8_percent_encode(&map, NON_ALPHANUMERIC).to_string();
     let write = |mut keys: Vec<String>| {
         put.retain(|key, _| keys.binary_search(key).is_ok());

@@ -4,7 +4,7 @@
 //! closed: the page resumes each watch from its last cursor. The socket ends when its session
 //! changes, so no watch outlives a grant.
 
-use std::{collections::BTreeMap, pin::pin, time::Duration};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use aether_crdt::Space;
 use aether_node_api::{client::sse::EventReader, problem::Problem};
@@ -27,20 +27,34 @@ use serde_json::{json, value::RawValue};
 use tokio::{
     sync::mpsc,
     task::AbortHandle,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
-use super::{call_as, guard::text, receipts, session::Session, visit::Visit};
+use super::{
+    guard::text,
+    limits::Slot,
+    receipts,
+    session::Session,
+    visit::{Visit, Who},
+    writes,
+};
 use crate::apps::{
+    door::check_public_route,
     grants::{Target, check_route},
     invalid,
 };
 
 /// The largest message from a page: a body of 4 MiB in base64.
 const MAX_MESSAGE: usize = 6 << 20;
+/// The same from a visitor who has signed up, and from an anonymous one.
+const MAX_VISITOR_MESSAGE: usize = 1 << 20;
+const MAX_ANONYMOUS_MESSAGE: usize = 64 << 10;
 const MAX_ANSWER: usize = 32 << 20;
 /// The most calls and watches of one page at a time.
 const MAX_RUNNING: usize = 256;
+const MAX_PUBLIC_RUNNING: usize = 32;
+/// How long a public page isn't read after a refusal, so that a flood costs the node little.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(20);
 /// The number of messages that wait to be sent. A watch that is held up loses nothing.
 const MAX_UNSENT: usize = 8;
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -81,7 +95,17 @@ struct Removals {
     remove: Vec<String>,
 }
 
+#[derive(Deserialize)]
+struct OfMap {
+    map: String,
+}
+
 impl Call {
+    fn map_in_body(&self) -> Option<String> {
+        let OfMap { map } = serde_json::from_str(self.body.as_ref()?.get()).ok()?;
+        Some(map)
+    }
+
     fn map_write(&self, session: &Session) -> Option<MapWrite> {
         let (path, query) = self.path.split_once('?').filter(|_| self.method == "POST")?;
         query.split('&').find(|pair| *pair == "receipt=true")?;
@@ -106,24 +130,34 @@ impl Call {
     }
 }
 
-pub(super) async fn accept(visit: Visit, request: Request) -> Result<Response, Problem> {
-    visit.caller()?;
+/// A public page brings its `slot`.
+pub(super) async fn accept(
+    visit: Visit,
+    slot: Option<Slot>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let max_message = match visit.who()? {
+        Who::Invited(_) => MAX_MESSAGE,
+        Who::SignedUp(_) => MAX_VISITOR_MESSAGE,
+        Who::Anonymous => MAX_ANONYMOUS_MESSAGE,
+    };
     let busy = || Problem::busy("too many pages are connected to this node: close some");
-    let permit = visit.audience().sockets.try_acquire().ok_or_else(busy)?;
+    let permit = slot.is_none().then(|| visit.audience().sockets.try_acquire().ok_or_else(busy));
+    let room = (slot, permit.transpose()?);
     let upgrades = Upgrades::of(&request);
     let (mut head, _) = request.into_parts();
     let upgrade = WebSocketUpgrade::from_request_parts(&mut head, &()).await.map_err(invalid)?;
-    let upgrade = upgrade.max_message_size(MAX_MESSAGE).max_frame_size(MAX_MESSAGE);
+    let upgrade = upgrade.max_message_size(max_message).max_frame_size(max_message);
     Ok(upgrade.read_buffer_size(16 << 10).on_upgrade(async move |socket| {
         upgrades.run(async move {
-            serve(socket, &visit).await;
-            drop(permit);
+            serve(socket, &Arc::new(visit)).await;
+            drop(room);
         });
     }))
 }
 
 /// Serves a page until either side ends the socket.
-async fn serve(mut socket: WebSocket, visit: &Visit) -> Option<()> {
+async fn serve(mut socket: WebSocket, visit: &Arc<Visit>) -> Option<()> {
     let mut changes = visit.origins.host.registry.changes();
     let session = Session::read(visit).await.ok()?;
     let mut role_changed = pin!(session.role_changed());
@@ -154,6 +188,9 @@ async fn serve(mut socket: WebSocket, visit: &Visit) -> Option<()> {
                 let incoming = serde_json::from_str(&text).ok()?;
                 if let Some(refusal) = calls.handle(incoming, visit, &session).await {
                     send(&mut socket, refusal).await?;
+                    if session.terms.who.is_public() {
+                        sleep(REFUSAL_PAUSE).await;
+                    }
                 }
             }
             answer = unsent.recv() => send(&mut socket, answer?).await?,
@@ -177,7 +214,7 @@ impl Calls {
     async fn handle(
         &mut self,
         incoming: Incoming,
-        visit: &Visit,
+        visit: &Arc<Visit>,
         session: &Session,
     ) -> Option<String> {
         match incoming {
@@ -186,7 +223,7 @@ impl Calls {
                 return Some(refusal(id, &self.start(call, visit, session).err()?));
             }
             Incoming::Cancel(id) => self.by_id.remove(&id)?.abort(),
-
+            Incoming::Wants(_) if session.terms.who.is_public() => {}
             Incoming::Wants(wants) => {
                 let parse = |(text, write)| Some((Target::try_from(text).ok()?, write));
                 let wants = wants.into_iter().filter_map(parse).collect();
@@ -196,20 +233,34 @@ impl Calls {
         None
     }
 
-    fn start(&mut self, call: Call, visit: &Visit, session: &Session) -> Result<(), Problem> {
-        if self.tasks.len() >= MAX_RUNNING {
-            let detail = format!("too many calls and watches: a page may have {MAX_RUNNING}");
-            return Err(Problem::busy(detail));
+    fn start(&mut self, call: Call, visit: &Arc<Visit>, session: &Session) -> Result<(), Problem> {
+        let limits = visit.limits(&session.terms.who);
+        let most = if limits.is_some() { MAX_PUBLIC_RUNNING } else { MAX_RUNNING };
+        if self.tasks.len() >= most {
+            return Err(Problem::busy(format!(
+                "too many calls and watches: a page may have {most}"
+            )));
         }
+        let slot = limits.as_ref().map(|limits| limits.call()).transpose()?;
         let id = call.id;
         let write = call.map_write(session);
+        let map = limits.as_ref().and_then(|_| call.map_in_body());
         let request = call.into_request()?;
-        check_route(&session.terms.grants, request.method(), request.uri().path())?;
-        let caller = session.terms.caller.clone();
-        let api = visit.origins.api.clone();
+        let path = request.uri().path();
+        let is_write = check_route(&session.terms.grants, request.method(), path)?;
+        if let Some(limits) = limits {
+            check_public_route(&request, map.as_deref())?;
+            // Writes to spaces are counted by their keys.
+            if is_write && !path.starts_with("/v1/spaces/") {
+                limits.write(1)?;
+            }
+        }
+        let visit = Arc::clone(visit);
+        let who = session.terms.who.clone();
         let answers = self.answers.clone();
         let running = async move {
-            let called = call_as(caller, &api, request);
+            let _slot = slot;
+            let called = writes::call(&visit, who, request);
             let response = match write {
                 Some(MapWrite { space, map, removed }) => {
                     receipts::issue(&space, &map, removed, called).await.into_response()

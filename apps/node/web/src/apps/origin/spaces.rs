@@ -2,7 +2,7 @@
 
 use aether_crdt::{Mode, Role, Space};
 use aether_node_api::{apps::AppResource, problem::Problem, spaces::SpaceMode};
-use aether_node_spaces::spaces::routes::{open_problem, refusals::people_problem};
+use aether_node_spaces::spaces::routes::{open_problem, refusals::people_problem, write_problem};
 use axum::{
     Json,
     body::to_bytes,
@@ -16,6 +16,7 @@ use super::visit::Visit;
 use crate::apps::{
     forbidden, grants,
     guests::{AppSpace, MAX_SPACES, link_hash},
+    hints::{self, SEPARATOR},
     invalid, random_id,
 };
 
@@ -23,8 +24,6 @@ use crate::apps::{
 const MAX_GUEST_SPACES: usize = 16;
 const MAX_TITLE: usize = 48;
 const MAX_BODY: usize = 64 << 10;
-/// What stands between a title and the random digits that keep it from another space's name.
-const SEPARATOR: &str = " #";
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
@@ -34,14 +33,15 @@ enum NewSpace {
     Join { link: String },
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewName {
+    name: String,
+}
+
 pub(super) async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T, Problem> {
     let body = to_bytes(request.into_body(), MAX_BODY).await.map_err(invalid)?;
     serde_json::from_slice(&body).map_err(|error| invalid(format!("invalid request: {error}")))
-}
-
-/// Returns the name that a page gave a space.
-pub(super) fn title(space: &Space) -> &str {
-    space.name().rsplit_once(SEPARATOR).map_or(space.name(), |(title, _)| title)
 }
 
 pub(super) async fn add(visit: &Visit, request: Request) -> Result<Response, Problem> {
@@ -87,10 +87,13 @@ async fn take_stock(visit: &Visit) -> Result<Vec<String>, Problem> {
     Ok(all)
 }
 
+fn check_title(title: &str) -> Result<(), Problem> {
+    let problem = || invalid(format!("invalid name {title:?}: expected 1 to {MAX_TITLE} bytes"));
+    (1..=MAX_TITLE).contains(&title.len()).then_some(()).ok_or_else(problem)
+}
+
 async fn create(visit: &Visit, title: &str, access: Option<SpaceMode>) -> Result<String, Problem> {
-    if !(1..=MAX_TITLE).contains(&title.len()) {
-        return Err(invalid(format!("invalid name {title:?}: expected 1 to {MAX_TITLE} bytes")));
-    }
+    check_title(title)?;
     take_stock(visit).await?;
     check_room(visit)?;
     let name = format!("{title}{SEPARATOR}{}", &random_id()?[..8]);
@@ -158,6 +161,73 @@ async fn join_here(visit: &Visit, link: &str) -> Result<Option<String>, Problem>
         let space = apps.get_mut(&visit.app)?.spaces.get_mut(&id);
         space.into_iter().for_each(|space| space.admit(caller.guest(), open.role >= Role::Writer));
         Ok(Some(id))
+    });
+    change.await
+}
+
+/// Returns whether the caller brought a space to the node, by one of the app's pages.
+fn is_creator(visit: &Visit, id: &str) -> Result<bool, Problem> {
+    let found = visit.admit(|app, caller| {
+        app.spaces.get(id).map(|space| space.creator.as_deref() == caller.guest())
+    });
+    found?.ok_or_else(|| {
+        forbidden("the node's user has granted this space, and only they can take it back")
+    })
+}
+
+fn check_creator(visit: &Visit, id: &str) -> Result<(), Problem> {
+    grants::check(&visit.grants()?, AppResource::Space, id, true)?;
+    is_creator(visit, id)?.then_some(()).ok_or_else(|| {
+        forbidden("only whoever brought this space to the node renames or deletes it: ask them")
+    })
+}
+
+pub(super) async fn rename(visit: &Visit, space: &Space, new: NewName) -> Result<(), Problem> {
+    check_creator(visit, &space.id().to_string())?;
+    check_title(&new.name)?;
+    hints::rename(space, new.name).await.map_err(write_problem)?;
+    visit.origins.host.registry.announce();
+    Ok(())
+}
+
+/// Deletes this node's copy of a space. Other nodes keep theirs.
+pub(super) async fn delete(visit: &Visit, space: &Space) -> Result<(), Problem> {
+    let host = &visit.origins.host;
+    let id = space.id().to_string();
+    let _turn = host.turn.lock().await;
+    check_creator(visit, &id)?;
+    let has_other_use = host.registry.read(|apps| {
+        apps.served.iter().any(|(name, app)| {
+            let is_granted = app.grants.iter().any(|grant| grant.id == id);
+            is_granted || (*name != visit.app && app.spaces.contains_key(&id))
+        })
+    });
+    if has_other_use {
+        let advice = "the node's user can `aether space delete` it";
+        return Err(Problem::conflict(format!("this space is also granted to an app: {advice}")));
+    }
+    host.resources.spaces.delete(space.id()).await.map_err(open_problem)?;
+    take_stock(visit).await.map(drop)
+}
+
+/// Takes a space from the caller. For one that the caller joined, that deletes the node's copy.
+pub(super) async fn leave(visit: &Visit, space: &Space) -> Result<(), Problem> {
+    let host = &visit.origins.host;
+    let id = space.id().to_string();
+    if is_creator(visit, &id)? {
+        if space.standing().await.map_err(open_problem)?.role == Some(Role::Owner) {
+            return Err(Problem::conflict("you created this space, so you can only delete it"));
+        }
+        return delete(visit, space).await;
+    }
+    let change = host.registry.change(|apps| {
+        let app = apps.get_mut(&visit.app)?;
+        let mut users: Vec<_> = visit.guests(app).map(Some).collect();
+        users.extend(visit.is_owner().then_some(None));
+        if let Some(space) = app.spaces.get_mut(&id) {
+            users.iter().for_each(|user| space.expel(user.as_deref()));
+        }
+        Ok(())
     });
     change.await
 }

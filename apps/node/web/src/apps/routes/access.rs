@@ -4,7 +4,7 @@ use aether_node_api::{
     apps::{App, AppGrant, AppInvite, AppResource},
     problem::Problem,
 };
-use aether_node_spaces::users::guest_in;
+use aether_node_spaces::users::{guest_in, guest_name};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -150,7 +150,7 @@ pub(super) async fn deny(
 }
 
 /// A typo must not look like a revocation.
-fn lacks(app: &str, what: &str, name: &str) -> Problem {
+pub(super) fn lacks(app: &str, what: &str, name: &str) -> Problem {
     let detail = format!("{app} has no {what} {name:?}: see `aether app show {app}`");
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
@@ -163,6 +163,8 @@ pub(super) struct InviteQuery {
     read_only: Option<bool>,
     /// How long the invite is valid. Default: until it is revoked.
     valid_seconds: Option<u64>,
+    /// Make a group link instead, by which this many people become guests under their own names.
+    uses: Option<u32>,
 }
 
 /// Invites a visitor to an app, with the app's grants. A guest who has a valid invite keeps the
@@ -181,37 +183,80 @@ pub(super) struct InviteQuery {
 pub(super) async fn invite(
     State(api): State<Api>,
     Path((app, guest)): Path<(String, String)>,
-    Query(InviteQuery { read_only, valid_seconds }): Query<InviteQuery>,
+    Query(InviteQuery { read_only, valid_seconds, uses }): Query<InviteQuery>,
     headers: HeaderMap,
 ) -> Result<Json<AppInvite>, Problem> {
     let changed = api.registry.change(|apps| {
-        let invite = apps.get_mut(&app)?.invite(guest, read_only != Some(true), valid_seconds)?;
+        let record = apps.get_mut(&app)?;
+        let write = read_only != Some(true);
+        let invite = match uses {
+            Some(uses) => record.invite_group(guest, uses, write, valid_seconds)?,
+            None => record.invite(guest, write, valid_seconds)?,
+        };
         let link = invite.link(&api.urls.for_visitors(&app, host(&headers))?);
         Ok(AppInvite { link, _non_exhaustive: () })
     });
     changed.await.map(Json)
 }
 
-/// Revokes a visitor's invite.
+#[derive(Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct UninviteQuery {
+    /// Also remove the values and files that they wrote. With a user's id, this can be repeated.
+    erase: Option<bool>,
+}
+
+/// Revokes the invites or the group link with a name, or removes a visitor who has signed up.
 #[utoipa::path(delete, path = "/v1/apps/{app}/invites/{guest}", operation_id = "revokeAppInvite",
     params(
         ("app" = String, Path, description = "The app's name."),
-        ("guest" = String, Path, description = "The visitor's name."),
+        ("guest" = String, Path, description = "A name, or a user's id."),
+        UninviteQuery,
     ),
-    responses((status = 200, body = App)))]
+    responses(
+        (status = 200, body = App),
+        (status = 409, description = "Several visitors have this name.", body = Problem),
+    ))]
 pub(super) async fn uninvite(
     State(api): State<Api>,
     Path((app, guest)): Path<(String, String)>,
+    Query(UninviteQuery { erase }): Query<UninviteQuery>,
     headers: HeaderMap,
 ) -> Result<Json<App>, Problem> {
+    let by_id = guest_in(&guest, api.node().id());
     let changed = api.registry.change(|apps| {
         let record = apps.get_mut(&app)?;
-        let was_invited = match guest_in(&guest, api.node().id()) {
-            Some(key) => record.invites.remove(key).is_some(),
-            None => record.uninvite(&guest),
-        };
-        was_invited.then_some(()).ok_or_else(|| lacks(&app, "guest", &guest))
+        Ok(match by_id {
+            Some(key) => (record.invites.remove(key).is_some(), vec![key.to_owned()]),
+            None => {
+                let keys = record.uninvite(&guest);
+                (record.group_links.remove(&guest).is_some() || !keys.is_empty(), keys)
+            }
+        })
     });
-    changed.await?;
+    let (mut is_known, mut keys) = changed.await?;
+    if !is_known {
+        keys.extend(if by_id.is_none() { visitor_named(&api, &app, &guest)? } else { None });
+        for key in &keys {
+            is_known |= api.remove_visitor(&app, key).await?;
+        }
+    }
+    for key in keys.iter().filter(|_| erase == Some(true)) {
+        is_known |= api.erase_in_app(&app, key).await? > 0;
+    }
+    is_known.then_some(()).ok_or_else(|| lacks(&app, "guest", &guest))?;
     current(&api, &app, &headers)
+}
+
+/// Returns the key of the visitor with a name. Anybody can choose any name, so it must be unique.
+fn visitor_named(api: &Api, app: &str, name: &str) -> Result<Option<String>, Problem> {
+    let all = api.visitors.list(&api.registry.get(app)?.instance, name)?.into_iter();
+    let mut keys: Vec<_> = all.map(|(key, _)| key).filter(|key| guest_name(key) == name).collect();
+    match keys.len() {
+        0 | 1 => Ok(keys.pop()),
+        count => Err(Problem::conflict(format!(
+            "{count} visitors are called {name:?}: give an id from `aether app visitors {app}`"
+        ))),
+    }
 }
