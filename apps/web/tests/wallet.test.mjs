@@ -219,7 +219,7 @@ async function sends({ node, browser }) {
   await approve(wallet, "dev");
   await untilShown(wallet, "Final in block");
   await press(wallet, "Done");
-  for (const text of ["999,995 coins", "To bob", "−5 coins"]) await untilShown(wallet, text);
+  for (const text of ["999,995 coins", "To bob", "−5 coins", "Tea"]) await untilShown(wallet, text);
 
   // A payment that didn't reach the node is still listed after a reload, and is made once.
   let isCut = true;

@@ -15,6 +15,7 @@ const WORDS: Record<AppResource, [full: string, readOnly?: string]> = {
   ledger: ["Send payments that you sign to the ledger", "Read the ledger"],
   chain: ["Send transactions that you sign to the chain", "Read the chain"],
   pipeline: ["Read the results of the pipeline", "Read the results of the pipeline"],
+  origin: ["Exchange data with the outside server", "Exchange data with the outside server"],
 };
 
 /** Writes a grant as routes and commands name it. */
@@ -40,6 +41,10 @@ export function consequence(access: Access & Partial<AppRequest>, app: App, ownS
   const { kind, name, is_offered } = access;
   if (is_offered && app.grants.some((grant) => keyOf(grant) === keyOf(access))) {
     return "The ticket brings another one than the app uses now. Nothing is copied to it";
+  }
+  if (kind === "origin") {
+    const where = name.includes("*") ? "to any server under that name" : "there";
+    return `The app can send all that it reads or you type ${where}, also from its visitors' browsers. It can show pictures, styles and frames from there, but loads no scripts from there`;
   }
   if (kind === "spaces") return "They are stored here. The app sees none of your other spaces";
   if (kind === "invites") {

@@ -1,13 +1,17 @@
 // What an account has paid and received, as the node lists it, below the payments still under way.
 
+import { fromHex } from "../../src/ledger/bytes.js";
+import { readPayment } from "../../src/ledger/calls.js";
+import { readSigned } from "../../src/ledger/transaction.js";
 import { sleep } from "../../src/util.js";
-import { get } from "../common/api.js";
+import { get, getBytes } from "../common/api.js";
 import { coins, shortHash } from "../common/format.js";
 import { useLoaded, usePages } from "../common/loading.js";
 import type { LedgerChange, LedgerKind, LedgerStatement } from "../common/openapi.js";
 import { Card } from "../common/panel.js";
 import { When } from "../common/time.js";
 import { Progress, type Purse } from "./send.js";
+import { plain } from "./words.js";
 
 const KINDS: Record<Exclude<LedgerKind, "payment">, string> = {
   fee: "Fee",
@@ -30,6 +34,14 @@ async function loadUnpaid({ account, ledger }: Purse) {
   });
 }
 
+/** A statement has no memos, so each is read from its transaction. */
+async function loadMemo({ ledger }: Purse, { kind, id }: LedgerChange, signal: AbortSignal) {
+  if (kind !== "payment") return undefined;
+  const bytes = await getBytes(`${ledger.path}/transactions/${id}/signed`, signal);
+  const { call } = await readSigned(bytes, ledger.genesis.id, fromHex(id));
+  return readPayment(call)?.memo;
+}
+
 function Change({ change, purse }: { change: LedgerChange; purse: Purse }) {
   const { kind, from, to, amount_text, token, time_ms } = change;
   const isOut = kind !== "issue" && from === purse.account.address;
@@ -37,10 +49,16 @@ function Change({ change, purse }: { change: LedgerChange; purse: Purse }) {
   const name = purse.wallet.accounts.find(({ address }) => address === other)?.name;
   const party = `${isOut ? "To" : "From"} ${name ?? shortHash(other)}`;
   const isToSelf = from === to && kind !== "issue" && kind !== "burn";
+  const memo = useLoaded((signal) => loadMemo(purse, change, signal), [change.id]).value;
   return (
     <div class="account change">
       <div title={other}>
         {kind === "payment" ? party : KINDS[kind]}
+        {memo && (
+          <small class="memo">
+            <bdi>{plain(memo)}</bdi>
+          </small>
+        )}
         <small>
           <When time={time_ms} />
         </small>
