@@ -7,7 +7,8 @@ import WebSocket from "ws";
 
 import { memoryStorage } from "../dist/index.js";
 import { backUp, startSpace } from "./documents-support.mjs";
-import { client, eventually, publish, startNode } from "./support.mjs";
+import { newLink, untilKeys, write } from "./maps-support.mjs";
+import { client, eventually, publish, startNode, whileSilent } from "./support.mjs";
 
 /** Starts a node. Each call of `open` is a new page in one browser. */
 async function setUp(t, grants = ["space:s"]) {
@@ -157,10 +158,12 @@ async function visit(t, node, storage, { hasAuthors = true, write } = {}) {
   await map.entries();
   await write?.(map);
   await page.flush();
-  const rows = [`cursor/v1/spaces/${id}/maps/m/`, `cursor/authors/v1/spaces/${id}/maps/m/`];
+  if (hasAuthors) await eventually(() => asked.authors > 0);
+  const rows = ["", "authors"].map((kind) => `position of ${kind}/v1/spaces/${id}/maps/m/`);
+  const { epoch } = await context.routes.call("GET", `/v1/spaces/${id}/changes/m`);
   await eventually(async () => {
     const cursors = await Promise.all(rows.map((row) => storage.get(row)));
-    const isAtEnd = ({ run, position }) => run === context.session().run && position >= end;
+    const isAtEnd = (cursor) => cursor.epoch === epoch && cursor.position >= end;
     return cursors.slice(0, hasAuthors ? 2 : 1).every(isAtEnd);
   });
   page.close();
@@ -175,7 +178,7 @@ async function putAs(t, node, guest, values) {
   page.close();
 }
 
-test("a reload fetches a map and its authors only if they may have changed", async (t) => {
+test("a reload fetches only the values and authors that have changed", async (t) => {
   // An open space has no list of guests, which the node would write at a time of its own.
   const node = await startSpace(t, { access: "open" });
   const storage = memoryStorage();
@@ -184,14 +187,68 @@ test("a reload fetches a map and its authors only if they may have changed", asy
   assert.deepEqual([first.pages, first.values], [1, { a: 1, b: 2 }]);
   assert.deepEqual(await visit(t, node, storage), { ...first, pages: 0, authors: 1 });
 
+  await putAs(t, node, "ada", { c: 3, d: 4, e: 5, f: 6 });
+  await visit(t, node, storage);
   await putAs(t, node, "bob", { b: 2 });
-  assert.equal((await visit(t, node, storage, { hasAuthors: false })).pages, 1);
+  await write(node, [["f"]]);
+  assert.equal((await visit(t, node, storage, { hasAuthors: false })).pages, 0);
   const later = await visit(t, node, storage);
-  assert.deepEqual([later.pages, later.names], [0, { a: "ada", b: "bob" }]);
+  assert.deepEqual([later.pages, later.authors, later.names.b], [0, 2, "bob"]);
+  assert.deepEqual(later.values, { a: 1, b: 2, c: 3, d: 4, e: 5 });
+
+  // A page that only writes keeps the cursor valid.
+  const writer = await client(t, node.url("a"), { storage });
+  await writer.space("s").map("m").delete("e").then(writer.flush);
+  await eventually(async () => !(await storage.get(`/v1/spaces/${first.id}/maps/m/e`)));
+  writer.close();
+  assert.equal((await visit(t, node, storage)).pages, 0);
 
   // A slower tab, or one of an earlier release, overwrites a row.
   await storage.write([[`/v1/spaces/${first.id}/maps/m/a`, 0]]);
-  assert.deepEqual((await visit(t, node, storage)).values, { a: 1, b: 2 });
+  assert.deepEqual((await visit(t, node, storage)).values, { a: 1, b: 2, c: 3, d: 4 });
+});
+
+test("an older node gives all of a map anew after each break", async (t) => {
+  const node = await startSpace(t);
+  const link = newLink({ isOlder: true });
+  const map = (await client(t, node.url("a"), { WebSocket: link.WebSocket })).space("s").map("m");
+  map.authors.subscribe(() => {});
+  await write(node, [["a", 1]]);
+  await untilKeys(map.authors, "a");
+  link.cut();
+  await write(node, [["a"], ["b", 1]]);
+  link.isCut = false;
+  await untilKeys(map.authors, "b");
+  assert.equal(link.pages().length, 2);
+});
+
+test("a revoked value leaves the copies, also of a page that has missed the rebuild", async (t) => {
+  const owner = await startSpace(t, { access: "readable" });
+  const node = await startSpace(t, { seed: owner });
+  const link = newLink();
+  const pages = [
+    await client(t, node.url("a")),
+    await client(t, node.url("a"), { WebSocket: link.WebSocket }),
+  ];
+  const maps = pages.map((page) => page.space("s").map("m"));
+  const [present, absent] = maps.map((map) => [map, map.range({ limit: 5 })]);
+  for (const view of [...present, ...absent]) view.subscribe(() => {});
+  const peer = pages[0].user.get().node;
+  await owner.aether("space", "grant", "s", peer, "writer");
+  await eventually(() => pages.every((page) => page.space("s").status.get().mayWrite));
+  await write(owner, [["a", 1]]);
+  await untilKeys(maps[0], "a");
+  await owner.kill();
+  await write(node, [["revoked", 1]]);
+  for (const view of [...present, ...absent]) await untilKeys(view, "a revoked");
+  link.cut();
+  await whileSilent(node, async () => {
+    await owner.start();
+    await owner.aether("space", "expel", "s", peer);
+  });
+  for (const view of present) await untilKeys(view, "a");
+  link.isCut = false;
+  for (const view of absent) await untilKeys(view, "a");
 });
 
 test("a cursor doesn't hide a restore that has reached the same position", async (t) => {

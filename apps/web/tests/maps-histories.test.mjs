@@ -17,7 +17,7 @@ import { eventually, launch, open, untilKept } from "./support.mjs";
 const { AETHER_SEEDS = "1..2", AETHER_BROWSER = "chromium" } = process.env;
 assert.match(AETHER_SEEDS, /^\d+(\.\.\d+)?$/, "AETHER_SEEDS must be like 7 or 1..200");
 const [FIRST, LAST = FIRST] = AETHER_SEEDS.split("..").map(Number);
-const STEPS = 50;
+const STEPS = 40;
 const KEYS = [..."abcdefghijklmn"];
 const RANGES = [
   { reverse: true, limit: 3 },

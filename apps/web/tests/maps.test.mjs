@@ -100,7 +100,7 @@ test("a map of several pages loads whole, and one's own writes never go back", a
   assert.equal((await (await connect()).space("s").map("big").entries()).size, 2500);
 });
 
-test("a watch resumes from its cursor, and a topic reports the break", async (t) => {
+test("a map catches up without loading anew, and a topic reports the break", async (t) => {
   const { node, connect } = await setUp(t, ["space:s", "topic:news"]);
   let socket;
   let isCut = false;
