@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { readers, signUp, visit } from "./crowd.mjs";
 import { eventually, freePort, launch, open, publish, startNode, untilShown } from "./support.mjs";
 
 /** Starts an edge, behind its cache, and a node that it allows. */
@@ -63,4 +64,22 @@ test("an edge passes invited visitors on, under an origin for each app", async (
     assert.rejects(other.aether("app", "invite", "a", "Eve"), /doesn't allow/),
   );
   await assert.rejects(other.aether("doctor"));
+});
+
+test("an edge passes on more readers than a connection has streams, and sign-ups", async (t) => {
+  const { home } = await startBoth(t);
+  await publish(home, "a", ["space:s"]);
+  await home.aether("app", "door", "a", "space:s", "--sign-up");
+  const origin = await eventually(async () => {
+    return (await home.json("app", "show", "a")).visitors_url ?? false;
+  });
+  // All have one address here, since the cache doesn't believe their headers.
+  const all = await readers(t, origin, 120);
+  const { token } = await eventually(async () => {
+    const answer = await signUp(origin, 1, "Ada");
+    return answer.status === 200 && answer;
+  });
+  const ada = await visit(t, origin, 1, token);
+  assert.equal((await ada.call("PUT", "maps/posts/first", "hello")).status, 204);
+  await eventually(() => all.every(({ events }) => events.at(-1).value === "hello"));
 });

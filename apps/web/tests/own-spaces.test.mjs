@@ -11,6 +11,10 @@ const GRANTS = ["spaces", "invites"];
 const FLAGS = ["--app", "a=127.0.0.1:0"];
 const titles = (page) => page.spaces.get().map(({ name }) => name);
 
+async function fetchSession(node) {
+  return (await fetch(`${node.api}/_aether/session`, { headers: { "aether-app": "a" } })).json();
+}
+
 /** Opens links in turn as one browser would, and returns its session. */
 async function sessionAfter(...links) {
   let cookie = "";
@@ -84,4 +88,67 @@ test("an app's spaces follow their user, and reach no guest and no other app", a
   await laptop.aether("app", "remove", "a");
   await publish(laptop, "a", GRANTS);
   assert.deepEqual(titles(await client(t, laptop.url("a"))), ["diary"]);
+});
+
+test("an app's spaces and its user's id return with a recovery", async (t) => {
+  const keeper = await startNode(t);
+  const laptop = await startNode(t, { seed: keeper });
+  await publish(laptop, "a", GRANTS);
+  const { id } = (await fetchSession(laptop)).user;
+  const words = join(keeper.data, "words");
+  writeFileSync(words, await laptop.aether("person", "create", "ada", "--name", "laptop"));
+  const code = await laptop.aether("person", "link", "--keeper", "--words-file", words);
+  await keeper.aether("keeper", "add", "--name", "server", code);
+  const page = await client(t, laptop.url("a"));
+  const diary = await page.createSpace("diary");
+  await diary.map("m").put("k", "secret");
+  await page.flush();
+  const hints = () => laptop.aether("map", "scan", diary.id, "aether apps");
+  await eventually(async () => (await hints()).includes("is_own"));
+  await laptop.aether("space", "wait", diary.id);
+  await laptop.kill();
+
+  const tablet = await startNode(t, { seed: keeper });
+  await tablet.aether("person", "recover", "--words-file", words, "--name", "tablet");
+  await publish(tablet, "a", GRANTS);
+  const again = await client(t, tablet.url("a"));
+  await eventually(() => assert.deepEqual([titles(again), again.user.get().id], [["diary"], id]));
+  assert.equal(await again.spaces.get()[0].map("m").get("k"), "secret");
+});
+
+test("a user keeps their id when they create a person, on each device", async (t) => {
+  const laptop = await startNode(t);
+  const desktop = await startNode(t, { seed: laptop });
+  const friend = await startNode(t, { seed: laptop });
+  const ticket = await publish(laptop, "a", ["space:s"]);
+  for (const node of [desktop, friend]) await node.aether("app", "open", "--accept", ticket);
+  const userAt = async (node) => (await fetchSession(node)).user;
+  const post = async (node, key) => {
+    const page = await client(t, node.url("a"));
+    await page.space("s").map("m").put(key, 1);
+    await page.flush();
+  };
+  const { id } = await userAt(laptop);
+  await post(laptop, "before");
+
+  const words = join(laptop.data, "words");
+  writeFileSync(words, await laptop.aether("person", "create", "ada", "--name", "laptop"));
+  const code = await laptop.aether("person", "link", "--words-file", words);
+  await desktop.aether("person", "join", "--name", "desktop", code);
+  await laptop.kill();
+  await laptop.start();
+  assert.deepEqual(await userAt(laptop), { id, name: "ada", node: id, is_guest: false });
+  await post(laptop, "after");
+  await eventually(async () => (await userAt(desktop)).id === id);
+  await post(desktop, "elsewhere");
+
+  for (const node of [laptop, desktop, friend]) {
+    const { context, id: space } = (await client(t, node.url("a"))).space("s");
+    const body = { map: "m", keys: ["before", "after", "elsewhere"] };
+    await eventually(async () => {
+      const authors = await context.routes.call("POST", `/v1/spaces/${space}/authors`, body);
+      const ids = Object.values(authors).map((user) => `${user.name} ${user.id}`);
+      assert.deepEqual(ids, Array(3).fill(`ada ${id}`));
+    });
+  }
 });

@@ -148,7 +148,7 @@ impl Client {
         is_protected: bool,
     ) -> Result<App, ClientError> {
         let method = if is_protected { Method::PUT } else { Method::DELETE };
-        let request = self.request(method, &["apps", app, "author-only", map], &[])?;
+        let request = self.request(method, &["apps", app, "protected", map], &[])?;
         self.json(request.timeout(TIMEOUT)).await
     }
 

@@ -51,6 +51,21 @@ fn targets_round_trip_and_typos_are_refused() {
 }
 
 #[test]
+fn an_outside_origin_is_one_encrypted_host_and_nothing_else_of_a_policy() {
+    let is_origin = |text: &str| format!("origin:{text}").parse::<Target>().is_ok();
+    let valid = "https://a.example wss://a.example:8443 https://*.a.example http://localhost:81";
+    for text in valid.split(' ') {
+        assert!(is_origin(text), "{text}");
+    }
+    let invalid = "* https: https://* https://*.example https://a.*.example http://a.example \
+                   data:a a.example https://a.example/ https://A.example https://a.example:443 \
+                   https://a.example;script-src https://a,b.example https://me@a.example";
+    for text in invalid.split(' ').chain(["", "https://a.example 'unsafe-eval'"]) {
+        assert!(!is_origin(text), "{text}");
+    }
+}
+
+#[test]
 fn a_link_opens_only_whole() {
     let addresses = vec!["/ip4/127.0.0.1/tcp/1".parse().unwrap()];
     let link = Link {

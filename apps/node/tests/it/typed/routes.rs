@@ -11,7 +11,7 @@ use crate::support::{Node, http};
 const IDS: &str = "address after allow at base chain device fees_to from group id invite job \
                    ledger map node of peer person since slot space to";
 /// The parameters that are taken letter by letter, or have a grammar of their own.
-const TEXTS: &str = "app before client_id consent consumer document endpoint grant guest host key \
+const TEXTS: &str = "app before client_id consent consumer document endpoint epoch grant guest host key \
                      media_type name owner page partner path pin pipeline prefix project queue \
                      recipient schedule service store stream subject template token type value \
                      worker";

@@ -75,9 +75,9 @@ pub(super) async fn sign_up(visit: &Visit, request: Request) -> Result<Response,
         host.registry.read(|apps| apps.get(&visit.app).ok()?.group_with(token)).is_some()
     };
     let group_link = visit.bearer().filter(is_group_link);
-    if group_link.is_none() {
-        // A stranger can't keep the node waiting for a body.
-        visit.who()?;
+    // Whoever came for a group must not become a mere visitor.
+    if group_link.is_none() && visit.who()? == Who::Anonymous && visit.bearer().is_some() {
+        return Err(no_invite());
     }
     let SignUp { name } = read_json(request).await?;
     let name = name.trim();

@@ -235,13 +235,13 @@ impl Calls {
 
     fn start(&mut self, call: Call, visit: &Arc<Visit>, session: &Session) -> Result<(), Problem> {
         let limits = visit.limits(&session.terms.who);
+        let slot = limits.as_ref().map(|limits| limits.call()).transpose()?;
         let most = if limits.is_some() { MAX_PUBLIC_RUNNING } else { MAX_RUNNING };
         if self.tasks.len() >= most {
             return Err(Problem::busy(format!(
                 "too many calls and watches: a page may have {most}"
             )));
         }
-        let slot = limits.as_ref().map(|limits| limits.call()).transpose()?;
         let id = call.id;
         let write = call.map_write(session);
         let map = limits.as_ref().and_then(|_| call.map_in_body());

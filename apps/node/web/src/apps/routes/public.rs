@@ -66,7 +66,7 @@ pub(super) async fn visitors(
 }
 
 /// Lets this node's guests change only the keys that they wrote, in the app's maps with this name.
-#[utoipa::path(put, path = "/v1/apps/{app}/author-only/{map}", operation_id = "protectAppMap",
+#[utoipa::path(put, path = "/v1/apps/{app}/protected/{map}", operation_id = "protectAppMap",
     params(
         ("app" = String, Path, description = "The app's name."),
         ("map" = String, Path, description = "The map's name."),
@@ -91,7 +91,7 @@ pub(super) async fn protect(
 }
 
 /// Lets guests who may write change all keys of a map again.
-#[utoipa::path(delete, path = "/v1/apps/{app}/author-only/{map}", operation_id = "unprotectAppMap",
+#[utoipa::path(delete, path = "/v1/apps/{app}/protected/{map}", operation_id = "unprotectAppMap",
     params(
         ("app" = String, Path, description = "The app's name."),
         ("map" = String, Path, description = "The map's name."),
