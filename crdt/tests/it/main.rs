@@ -12,6 +12,7 @@ mod checkpoints;
 mod chunks;
 #[cfg(feature = "net")]
 mod compaction;
+mod confirming;
 mod document;
 #[cfg(feature = "net")]
 mod documents;

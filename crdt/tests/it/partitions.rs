@@ -9,6 +9,10 @@ use crate::spaces::{node, node_on_disk, until};
 
 type Ages = PartitionedMap<String, u32>;
 
+/// The deadline of an operation that needs a new link or session. It suffices on a busy machine,
+/// but not for an operation that stalls until the periodic comparison after 30 seconds.
+const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(25);
+
 /// A node with a map.
 struct Member {
     node: Node,
@@ -63,7 +67,9 @@ async fn client(mesh: &str, of: &Member) -> Member {
     let node = node(mesh, Some(&of.node)).await;
     let spaces = Spaces::open(&node).await.unwrap();
     let ticket = of.ages.ticket().await.unwrap().to_string();
-    let ages = spaces.join_partitioned(&ticket).await.unwrap();
+    let ages: Ages = spaces.join_partitioned(&ticket).await.unwrap();
+    // Wait for the settings.
+    status(&ages.clone().deadline(HANDSHAKE_DEADLINE)).await;
     Member { node, spaces, ages }
 }
 
@@ -244,7 +250,8 @@ async fn who_joins_gets_its_share_and_who_leaves_loses_nothing() {
         let ages = leaving.ages.clone().deadline(Duration::from_secs(60));
         let left = ages.leave_members();
         let key = key(n);
-        let written = members[0].ages.put(&key, &n);
+        let writer = members[0].ages.clone().deadline(HANDSHAKE_DEADLINE);
+        let written = writer.put(&key, &n);
         let (left, written) = tokio::join!(left, written);
         left.unwrap();
         written.unwrap();
@@ -263,10 +270,12 @@ async fn what_can_t_be_is_said_plainly() {
     let node = node("plainly", None).await;
     let spaces = Spaces::open(&node).await.unwrap();
     let ages: Ages = spaces.create_partitioned("ages", Partitioning::default()).await.unwrap();
-    let ages = ages.deadline(Duration::from_secs(1));
-    let nobody = ages.put(&key(1), &1).await.unwrap_err();
+    // Wait for the settings.
+    status(&ages).await;
+    let hasty = ages.clone().deadline(Duration::from_secs(1));
+    let nobody = hasty.put(&key(1), &1).await.unwrap_err();
     assert!(matches!(nobody, PartitionError::NoMembers), "{nobody:?}");
-    assert!(matches!(ages.get(&key(1)).await, Err(PartitionError::NoMembers)));
+    assert!(matches!(hasty.get(&key(1)).await, Err(PartitionError::NoMembers)));
     // A space that isn't a partitioned map.
     spaces.create("guests").await.unwrap();
     let other = spaces.partitioned::<String, u32>("guests").await.unwrap_err();

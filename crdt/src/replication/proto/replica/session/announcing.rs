@@ -41,7 +41,7 @@ pub(super) struct Announcing {
     pub(super) is_follower: bool,
     is_followed: bool,
     /// What was synced when the peer was last sent rows.
-    compared: Position,
+    pub(super) compared: Position,
     wanted: RowBuffer,
 }
 

@@ -41,6 +41,8 @@ pub(super) struct Claims {
     lapsed_at: Option<Time>,
     /// When the peer last sent an entry.
     pub(super) entry_at: Time,
+    /// The last of its own entries that the peer has delivered, which an acknowledgement confirms.
+    pub(super) pushed: Option<EntryId>,
 }
 
 impl Claims {
@@ -80,9 +82,23 @@ impl Session {
                 self.claims.add(cx.now, *feed, if is_linear { row.top() } else { u64::MAX });
                 self.claims.needs_confirming |= is_first || feed.author == self.peer;
                 self.claims.is_unannounced |= !is_first && feed.author != self.peer;
+            } else if feed.author == self.peer {
+                // Another peer may have delivered entries that the author still takes for missing.
+                self.claims.needs_confirming |= self.has_unshown_tip(store, row)?;
             }
         }
         Ok(())
+    }
+
+    /// Whether this replica has the row's tip, and neither its last rows nor an acknowledgement
+    /// tell the peer so.
+    fn has_unshown_tip<R: Rows>(&self, store: &EntryStore<R>, row: &Row) -> Result<bool, R::Error> {
+        let Some(tip) = row.tips().last() else { return Ok(false) };
+        let id = EntryId { feed: row.feed(), number: tip.number, hash: tip.hash };
+        if self.claims.pushed.is_some_and(|last| last.feed == id.feed && last.number >= id.number) {
+            return Ok(false);
+        }
+        Ok(store.position(&id)?.is_some_and(|position| position > self.announcing.compared))
     }
 
     pub(super) fn on_grown<B: Base>(

@@ -41,6 +41,9 @@ impl Session {
             Intake::Accepted(id, placed) if placed.is_kept() => {
                 self.progress.gaps.advance(&id.feed, id.number);
                 self.announcing.note_held(id.feed, id.number);
+                if id.feed.author == self.peer {
+                    self.claims.pushed = Some(id);
+                }
                 return false;
             }
             Intake::Staged => return false,
