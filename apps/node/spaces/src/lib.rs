@@ -9,6 +9,7 @@
 //! | module | job |
 //! |---|---|
 //! | `json_cases` | generated JSON values for tests |
+//! | `user_ids` | the id that a user keeps when they create a person |
 //! | `users` | who makes a request, and who made an edit |
 //! | `rosters` | the guests that each node has named in a space |
 //! | `spaces` | replicated state that converges, and its maps |

@@ -11,10 +11,10 @@ use crate::support::{Node, http};
 const IDS: &str = "address after allow at base chain device fees_to from group id invite job \
                    ledger map node of peer person since slot space to";
 /// The parameters that are taken letter by letter, or have a grammar of their own.
-const TEXTS: &str = "app before client_id consent consumer document endpoint epoch grant guest host key \
-                     media_type name owner page partner path pin pipeline prefix project queue \
-                     recipient schedule service store stream subject template token type value \
-                     worker";
+const TEXTS: &str = "app before client_id consent consumer document endpoint epoch grant guest \
+                     host key media_type name owner page partner path pin pipeline prefix project \
+                     queue recipient schedule service store stream subject template token type \
+                     value worker";
 
 /// The numeric fields of requests for which the node refuses 0.
 const POSITIVE: &str = "bytes chain_id concurrency copies expires_in_seconds for_seconds \
@@ -24,8 +24,8 @@ const POSITIVE: &str = "bytes chain_id concurrency copies expires_in_seconds for
 /// Those for which 0 is none, no time, or a position like any other.
 const LITERAL: &str = "accounts add at backoff_seconds deadline delay_seconds delete fee \
                        fee_per_byte gas_price history_seconds least limit lost_percent \
-                       max_backoff_seconds max_depth priority retention_seconds seconds tasks \
-                       term_seconds token version wait_seconds";
+                       max_backoff_seconds max_depth max_visitors priority quota \
+                       retention_seconds seconds tasks term_seconds token version wait_seconds";
 
 fn is_in(lists: [&str; 2], name: &str) -> bool {
     lists.iter().flat_map(|list| list.split(' ')).any(|known| known == name)

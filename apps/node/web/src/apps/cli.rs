@@ -83,7 +83,7 @@ pub enum AppCommand {
         #[arg(long, value_name = "TIME", value_parser = validity)]
         valid: Option<Duration>,
         /// Make a group link, by which this many people become guests under their own names
-        #[arg(long, value_name = "COUNT")]
+        #[arg(long, value_name = "COUNT", value_parser = typed::number::<u32>)]
         uses: Option<u32>,
     },
     /// Revoke a link, or remove a visitor who has signed up, by name or by id
@@ -117,6 +117,13 @@ fn validity(text: &str) -> Result<Duration, String> {
     match whole_lifetime(text)? {
         Duration::ZERO => Err("the link would never work; omit the flag for no limit".to_owned()),
         time => Ok(time),
+    }
+}
+
+fn quota(text: &str) -> Result<u64, String> {
+    match typed::capacity(text)? {
+        0 => Err("visitors could write nothing; omit --sign-up to let them only read".to_owned()),
+        bytes => Ok(bytes),
     }
 }
 
@@ -163,13 +170,13 @@ pub struct DoorArgs {
     #[arg(long)]
     pub(super) sign_up: bool,
     /// The values and files that one visitor may have [default: 10MiB]
-    #[arg(long, value_name = "SIZE", value_parser = typed::capacity)]
+    #[arg(long, value_name = "SIZE", value_parser = quota)]
     pub(super) quota: Option<u64>,
     /// The keys, files and messages that one visitor may write in a minute [default: 60]
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = typed::number::<u32>)]
     pub(super) rate: Option<u32>,
     /// The most visitors who can sign up [default: 10000]
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = typed::number::<u32>)]
     pub(super) max_visitors: Option<u32>,
     /// Shut the door; those who have signed up get in again once it is opened
     #[arg(long, conflicts_with_all = ["what", "sign_up", "quota", "rate", "max_visitors"])]

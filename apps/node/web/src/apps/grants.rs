@@ -39,8 +39,8 @@ impl FromStr for Target {
             }
             _ => Err(format!(
                 "invalid grant {text:?}: expected space:NAME, topic:NAME, service:NAME, \
-                 ledger:NAME, chain:NAME, pipeline:NAME, origin:URL, blobs, spaces or invites, with \
-                 a name of at most {MAX_NAME} bytes"
+                 ledger:NAME, chain:NAME, pipeline:NAME, origin:URL, blobs, spaces or invites, \
+                 with a name of at most {MAX_NAME} bytes"
             )),
         }
     }
@@ -66,7 +66,8 @@ fn outside_origin(text: &str) -> Result<String, String> {
     check().ok_or_else(|| {
         format!(
             "invalid origin {text:?}: expected https://HOST or wss://HOST in lower case, without \
-             a path or the default port; HOST may start with \"*.\", and only localhost may use http"
+             a path or the default port; HOST may start with \"*.\", and only localhost may use \
+             http"
         )
     })
 }

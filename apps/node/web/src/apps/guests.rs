@@ -184,7 +184,7 @@ impl Record {
         random_key(&name)
     }
 
-    /// Ends the invites of all guests with a name, or of the guest with this key. Returns their keys.
+    /// Ends the invites of all guests with a name, or of the one with this key. Returns their keys.
     pub(super) fn uninvite(&mut self, name: &str) -> Vec<String> {
         let is_meant = |guest: &&String| *guest == name || guest_name(guest) == name;
         let ended: Vec<_> = self.invites.keys().filter(is_meant).cloned().collect();

@@ -30,7 +30,7 @@ struct SignUp {
     name: String,
 }
 
-/// Returns the header that gives the browser tokens as a cookie, which the app's scripts can't read.
+/// Returns the header that sets tokens as a cookie, which the app's scripts can't read.
 fn cookie(visit: &Visit, tokens: &str) -> [(header::HeaderName, String); 1] {
     let url = visit.public_url();
     let is_tls = url.as_deref().unwrap_or(visit.origins.host.urls.scheme).starts_with("https");
