@@ -113,7 +113,7 @@ test("an app's spaces and its user's id return with a recovery", async (t) => {
   await publish(tablet, "a", GRANTS);
   const again = await client(t, tablet.url("a"));
   await eventually(() => assert.deepEqual([titles(again), again.user.get().id], [["diary"], id]));
-  assert.equal(await again.spaces.get()[0].map("m").get("k"), "secret");
+  assert.equal(await again.space(diary.id).map("m").get("k"), "secret");
 });
 
 test("a user keeps their id when they create a person, on each device", async (t) => {
