@@ -224,7 +224,8 @@ test("an older node gives all of a map anew after each break", async (t) => {
 
 test("a revoked value leaves the copies, also of a page that has missed the rebuild", async (t) => {
   const owner = await startSpace(t, { access: "readable" });
-  const node = await startSpace(t, { seed: owner });
+  const writer = await startSpace(t, { seed: owner });
+  const node = await startSpace(t, { seed: writer });
   const link = newLink();
   const pages = [
     await client(t, node.url("a")),
@@ -233,15 +234,18 @@ test("a revoked value leaves the copies, also of a page that has missed the rebu
   const maps = pages.map((page) => page.space("s").map("m"));
   const [present, absent] = maps.map((map) => [map, map.range({ limit: 5 })]);
   for (const view of [...present, ...absent]) view.subscribe(() => {});
-  const peer = pages[0].user.get().node;
+  const writing = await client(t, writer.url("a"));
+  const peer = writing.user.get().node;
   await owner.aether("space", "grant", "s", peer, "writer");
-  await eventually(() => pages.every((page) => page.space("s").status.get().mayWrite));
+  await eventually(() => writing.space("s").status.get().mayWrite);
   await write(owner, [["a", 1]]);
   await untilKeys(maps[0], "a");
   await owner.kill();
-  await write(node, [["revoked", 1]]);
+  await write(writer, [["revoked", 1]]);
   for (const view of [...present, ...absent]) await untilKeys(view, "a revoked");
   link.cut();
+  // The owner expels the writer without having seen the value.
+  await writer.kill();
   await whileSilent(node, async () => {
     await owner.start();
     await owner.aether("space", "expel", "s", peer);

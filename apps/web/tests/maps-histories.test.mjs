@@ -67,7 +67,7 @@ async function startUser(t, { browser, node }, link) {
 /**
  * The model has each key's value and author, and the order as an array. Only one user is offline at
  * a time, and only that user edits the order then, so that the model needs no ranks. Meanwhile the
- * others change values, which the offline user's writes replace on arrival.
+ * others change and delete values, which the offline user's writes replace on arrival.
  */
 class History {
   log = [];
@@ -91,7 +91,7 @@ class History {
     for (const user of this.users) await this.#openTab(user);
     const edits = [this.#insert, this.#insert, this.#move, this.#edit, this.#delete];
     const others = [this.#reload, this.#toggleTab, this.#toggleLink, this.#more, this.#command];
-    const steps = [...edits, ...edits, ...others, ...others, this.#restart];
+    const steps = [...edits, this.#command, ...others, ...others, this.#restart];
     for (let step = 0; step < STEPS; step++) {
       // A burst of edits meets the next step unsettled.
       const user = this.#pick(this.users);
@@ -115,16 +115,19 @@ class History {
   #mayOrder = (user) => !this.#away || this.#isAway(user);
   #valuesOf = (user) => (this.#isAway(user) ? this.#away.values : this.#values);
   /** The order at the node stays as it was while a user is away. */
-  #orderOf = (user) => (this.#mayOrder(user) ? this.#order : this.#away.order);
+  #orderOf(user) {
+    const order = this.#mayOrder(user) ? this.#order : this.#away.order;
+    return order.filter((key) => this.#valuesOf(user).get(key));
+  }
 
   #set(user, key, value) {
     const maps = this.#isAway(user) ? [this.#away.values, this.#away.unsent] : [this.#values];
     for (const map of maps) map.set(key, value === undefined ? undefined : [value, user.id]);
   }
 
-  #place(key) {
+  #place(user, key) {
     this.#order = this.#order.filter((other) => other !== key);
-    const [side, anchor] = [this.#pick(["before", "after"]), this.#pick(this.#order)];
+    const [side, anchor] = [this.#pick(["before", "after"]), this.#pick(this.#orderOf(user))];
     const at = anchor ? this.#order.indexOf(anchor) + (side === "after" ? 1 : 0) : 0;
     this.#order.splice(at, 0, key);
     return { [side]: anchor };
@@ -139,17 +142,17 @@ class History {
     if (!this.#mayOrder(user)) return this.#edit(user, tab);
     const key = this.#pick(KEYS);
     this.#set(user, key, this.#draws);
-    await this.#callOrder(user, tab, "insert", key, this.#draws, this.#place(key));
+    await this.#callOrder(user, tab, "insert", key, this.#draws, this.#place(user, key));
   }
 
   async #move(user, tab) {
-    const key = this.#pick(this.#order);
+    const key = this.#pick(this.#orderOf(user));
     if (key && this.#mayOrder(user))
-      await this.#callOrder(user, tab, "move", key, this.#place(key));
+      await this.#callOrder(user, tab, "move", key, this.#place(user, key));
   }
 
   async #delete(user, tab) {
-    const key = this.#pick(this.#order);
+    const key = this.#pick(this.#orderOf(user));
     if (!key || !this.#mayOrder(user)) return;
     this.#order = this.#order.filter((other) => other !== key);
     this.#set(user, key, undefined);
@@ -164,14 +167,15 @@ class History {
     await page.evaluate((...words) => window.app.map.put(...words), key, this.#draws);
   }
 
-  /** Changes a value by the node's API, whose writes are those of the node's user. */
+  /** Changes or deletes a value by the node's API, whose writes are those of the node's user. */
   async #command() {
     await this.#check();
-    const key = this.#pick(this.#away?.order ?? this.#order);
+    const key = this.#pick(KEYS.filter((key) => this.#values.get(key)));
+    const value = this.#pick([this.#draws, undefined]);
     if (!key) return;
-    this.log.push(`command ${key} ${this.#draws}`);
-    this.#values.set(key, [this.#draws, this.users[0].id]);
-    await write(this.node, [[key, this.#draws]], this.name);
+    this.log.push(`command ${key} ${value}`);
+    this.#values.set(key, value && [value, this.users[0].id]);
+    await write(this.node, [[key, value]], this.name);
   }
 
   async #openTab(user) {
