@@ -3,8 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import "@automerge/automerge";
 import WebSocket from "ws";
 
+import { openDocument } from "../dist/documents.js";
 import { memoryStorage } from "../dist/index.js";
 import { client, eventually, publish, startNode, whileSilent } from "./support.mjs";
 
@@ -177,6 +179,27 @@ test("a public app", async (t) => {
     assert.equal(await (await host.files.get("left")).text(), "left");
     host.map().authors.subscribe(() => {});
     await eventually(() => host.map().authors.get().get("left").name === "eve");
+  });
+
+  await t.test("a file isn't sent with a login that another tab has made", async () => {
+    const page = await node.signUp("jo");
+    const { headers } = page.space("s").context.at;
+    const own = headers.authorization;
+    headers.authorization = `Bearer ${new URL(await node.invite("kim")).hash.slice(1)}`;
+    await page.files.put("jo", "jo");
+    assert.deepEqual([statuses(page), await host.files.get("jo")], [[412], undefined]);
+    headers.authorization = own;
+    await page.flush();
+    assert.equal(await (await host.files.get("jo")).text(), "jo");
+  });
+
+  await t.test("the public reads documents, and can't edit them", async () => {
+    await fetch(`${node.api}/v1/spaces/s/documents/notes/text`, { method: "PUT", body: "hello" });
+    for (const page of [await node.visit(), await node.signUp("lu")]) {
+      const notes = await openDocument(page.space("s"), "notes", { text: "" });
+      await eventually(() => notes.doc().text === "hello");
+      assert.throws(() => notes.change((doc) => (doc.more = 1)), /can't edit documents/);
+    }
   });
 
   await t.test("a quota refuses what doesn't fit, and nothing else", async () => {
