@@ -43,8 +43,8 @@ export function consequence(access: Access & Partial<AppRequest>, app: App, ownS
     return "The ticket brings another one than the app uses now. Nothing is copied to it";
   }
   if (kind === "origin") {
-    const where = name.includes("*") ? "to any server under that name" : "there";
-    return `The app can send all that it reads or you type ${where}, also from its visitors' browsers. It can show pictures, styles and frames from there, but loads no scripts from there`;
+    const where = name.includes("*") ? "any server under that name" : "this server";
+    return `The app can send all that it reads, and all that you type, to ${where}, also from its visitors' browsers. It can show pictures, styles and frames from there, but loads no scripts`;
   }
   if (kind === "spaces") return "They are stored here. The app sees none of your other spaces";
   if (kind === "invites") {
