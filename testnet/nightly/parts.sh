@@ -146,6 +146,7 @@ part_evm() {
 
 part_web() {
     full editors AETHER_SEEDS=1..200 apps/web/tests/run.sh tests/documents-histories.test.mjs
+    full maps AETHER_SEEDS=1..40 apps/web/tests/run.sh tests/{maps-histories,access-model}.test.mjs
     check histories AETHER_HISTORIES="$(size 10000 400)" AETHER_SEED="$(size 0 0 "$seed")" \
         tests -p aether-cdn --all-features --test it -- histories::
     check applications apps/cdn/tests/applications/run.sh "$(size all flask)"

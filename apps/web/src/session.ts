@@ -72,10 +72,7 @@ export async function openSession(
   const tell = isPage ? openUserChannel(closed, hear) : undefined;
 
   const takeStorage = async (next: Session): Promise<void> => {
-    const dropped = await handOver(settings.storage, next);
-    if (dropped !== undefined) tell?.(["login", authorOf(next)]);
-    if (dropped)
-      warn(new Error(`dropped a former user's unsent writes to their spaces (${dropped})`));
+    if (await handOver(settings.storage, next)) tell?.(["login", authorOf(next)]);
   };
   const prepare = async (next: Session): Promise<boolean> => {
     // Public visitors write no documents, whose unsent edits are in memory.

@@ -77,27 +77,26 @@ const countWrites = (rows: Row[]) =>
   rows.filter(({ name, isUnsent }) => isUnsent && name === withoutContent(name)).length;
 
 /**
- * Gives the storage to the user of a session, if it was another's. The rows of spaces that the user
- * lacks are removed, and the other unsent rows of former users are parked until those return.
- * Returns how many unsent writes were removed, or `undefined` if the user is the same.
+ * Gives the storage to the user of a session, if it was another's. The copies of spaces that the
+ * user lacks are removed, and the unsent rows of former users are parked until those return.
+ * Returns whether the user has changed.
  */
-export function handOver(storage: Storage, session: Session): Promise<number | undefined> {
+export function handOver(storage: Storage, session: Session): Promise<boolean> {
   return storage.lock(LOCK, async () => {
     const former = await storage.get<Session>("session");
     // After a logout, no session is stored.
-    if (former ? !isOtherUser(former, session) : !authorOf(session)) return undefined;
+    if (former ? !isOtherUser(former, session) : !authorOf(session)) return false;
     const granted = session.grants.map(({ kind, id }) => (kind === "blobs" ? kind : id));
     const isLacking = ({ space }: Row) => space !== undefined && !granted.includes(space);
     const rows = await listRows(storage);
     const moves = rows.flatMap((row): Entry[] => {
-      if (!row.isUnsent || isLacking(row)) return [];
+      if (!row.isUnsent) return isLacking(row) ? [removal(row)] : [];
       const author = row.author ?? authorOf(former ?? session) ?? HOST;
       const place = (author === authorOf(session) ? "" : PARKED + path`${author}/`) + row.name;
       return place === row.stored ? [] : [removal(row), [place, row.value]];
     });
-    const lacking = rows.filter(isLacking);
-    await storage.write([...lacking.map(removal), ...moves, ["session", session]]);
-    return countWrites(lacking);
+    await storage.write([...moves, ["session", session]]);
+    return true;
   });
 }
 

@@ -111,6 +111,28 @@ test("files", async (t) => {
     assert.equal(await text(page.files.get("lost")), "later");
   });
 
+  for (const isRestarted of [false, true]) {
+    const when = isRestarted ? "after a restart" : "in one run";
+    await t.test(`whose answer is lost don't undo a deletion ${when}`, async (t) => {
+      const page = await connect(t, { onError() {} });
+      const send = fetch;
+      const lossy = t.mock.method(globalThis, "fetch", async (url, init) => {
+        const answer = await send(url, init);
+        if (init.method !== "PUT") return answer;
+        lossy.mock.restore();
+        await atNode("deleted", { method: "DELETE" });
+        if (isRestarted) await node.kill().then(node.start);
+        throw new TypeError("the link broke");
+      });
+      await page.files.put("deleted", "text").then(page.flush);
+      assert.equal((await atNode("deleted")).status, 404);
+      await eventually(() => page.lost.get().length === Number(isRestarted));
+      await page.lost.get()[0]?.restore().then(page.flush);
+      assert.equal((await atNode("deleted")).ok, isRestarted);
+      await atNode("deleted", { method: "DELETE" });
+    });
+  }
+
   await t.test("that are refused are reported, and hold up no other", async (t) => {
     const errors = [];
     const page = await connect(t, { onError: (error) => errors.push(error) });

@@ -50,6 +50,26 @@ for (const isSent of [true, false]) {
   });
 }
 
+test("a repeated write revives no key whose deletion a compaction has hidden", async (t) => {
+  const { node, connect } = await setUp(t);
+  const storage = memoryStorage();
+  const first = await connect({ storage, WebSocket: deafAtWrite(true, () => {}) });
+  await Promise.all(["tea", "milk"].map((key) => first.space("s").map("m").put(key, 1)));
+  await eventually(() => node.aether("map", "get", "s", "m", "tea"));
+  first.close();
+  await node.aether("map", "delete", "s", "m", "tea");
+  await node.aether("space", "compact", "s");
+
+  const again = await connect({ storage, onError() {} });
+  await again.flush();
+  assert.deepEqual([...(await again.space("s").map("m").entries())], [["milk", 1]]);
+  await eventually(() => again.lost.get().length > 0);
+  assert.deepEqual(
+    again.lost.get().map(({ key }) => key),
+    ["tea"],
+  );
+});
+
 test("a write that the node refuses is reported, and holds up no other", async (t) => {
   const { connect } = await setUp(t);
   const errors = [];

@@ -165,18 +165,18 @@ test("a public app", async (t) => {
     await leaveUnsent(node, link, storage, ["s", "staff"]);
 
     const next = await node.signUp("fay", { storage });
-    assert.match(next.errors[0].message, /former user's unsent writes.*\(2\)/);
     await next.map().put("fay", 1);
     await next.flush();
     assert.equal(await next.map().get("left"), undefined);
     assert.equal(await next.files.get("left"), undefined);
-    assert(!(await mentions(storage, staff.id)));
+    assert(!(await mentions(storage, "secret")));
     await next.logout();
     next.close();
 
     const again = await node.visit(link, { storage });
     await again.flush();
     assert.equal(await (await host.files.get("left")).text(), "left");
+    assert.equal(await (await host.space("staff").files.get("left")).text(), "left");
     host.map().authors.subscribe(() => {});
     await eventually(() => host.map().authors.get().get("left").name === "eve");
   });

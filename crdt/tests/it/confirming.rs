@@ -172,3 +172,21 @@ fn pushed_entries_need_no_further_comparison() {
         assert_eq!(peers(&network), before, "seed {seed}");
     }
 }
+
+#[test]
+fn a_comparison_counts_though_a_write_overtakes_its_answer() {
+    let author = key(AUTHOR).public();
+    for seed in 0..50 {
+        let mut network = Network::new(seed);
+        network.connect(AUTHOR, RELAY);
+        network.run(Duration::from_secs(5));
+        let count = |network: &Network| -> u64 {
+            network.replicas[&author].sync_peers().map(|peer| peer.comparisons).sum()
+        };
+        let before = count(&network);
+        network.handle(author, Input::Compare { peer: key(RELAY).public() });
+        network.write();
+        network.run(Duration::from_secs(3));
+        assert!(count(&network) > before, "seed {seed}");
+    }
+}

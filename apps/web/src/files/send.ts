@@ -1,10 +1,12 @@
 // Sends the outbox's files and deletions, one at a time.
 //
 // Before a write is first sent, it is marked with the file that it replaces. A write that is found
-// marked may have arrived, so it is repeated only if the node still has that file.
+// marked may have arrived, so it is repeated only if the name hasn't changed since. If the node
+// can't tell, the write is set aside for its user to decide on.
 
 import { fatesOf } from "../kept/replay.js";
 import { KeptStore } from "../kept/store.js";
+import { changesSince } from "../maps/cursor.js";
 import { isRefused, mapPath, positionOf } from "../outbox.js";
 import type { News, Receipted, Sender, Write } from "../outbox.js";
 import type { ClientContext } from "../session.js";
@@ -29,8 +31,7 @@ export function fileSender(
     const content = await storage.get<Blob>(contentOf(write.id));
     try {
       if (write.value && !content) throw new NodeError(400, "the browser has lost its content");
-      const value = await send(context, { store, kept }, write, content);
-      return ["acknowledged", [{ ...write, value }]];
+      return await send(context, { store, kept }, write, content);
     } catch (error) {
       const { status, message } = error as NodeError;
       if (!(await isRefused(context, write, error as NodeError))) {
@@ -75,19 +76,32 @@ interface Stores {
   kept: KeptStore;
 }
 
-/** Makes a write count, and returns the file that then has its name. */
-async function send(context: ClientContext, { store, kept }: Stores, write: Write, content?: Blob) {
+/** Makes a write count or sets it aside. An acknowledgement has the file that then has the name. */
+async function send(
+  context: ClientContext,
+  { store, kept }: Stores,
+  write: Write,
+  content?: Blob,
+): Promise<News> {
   const key = keyOf(write);
   const session = context.session();
   const { instance } = session;
   const mark = (sent?: Write["sent"]) =>
     context.storage.write([[write.id, Object.assign(write, { sent })]]);
-  const [position, found] = await Promise.all([
+  const earlier = write.sent;
+  const since = earlier?.epoch ? { epoch: earlier.epoch, position: earlier.position } : undefined;
+  const [position, found, { epoch, changes }] = await Promise.all([
     positionOf(context, write.space),
     lookUp(context, key),
+    changesSince((route) => context.routes.call("GET", route), write, since),
   ]);
-  const earlier = write.sent;
-  const hasChanged = earlier?.instance === instance && earlier.replaces !== found?.id;
+  const hasChanged =
+    earlier?.instance === instance &&
+    (earlier.replaces !== found?.id || changes?.some(({ key }) => key === write.key));
+  if (since && !changes && !hasChanged && position !== since.position) {
+    await kept.setAside([write], removalOf([write.id]));
+    return ["set aside", [write]];
+  }
   // A restore from a backup also changes what a name has.
   if (
     hasChanged &&
@@ -103,9 +117,9 @@ async function send(context: ClientContext, { store, kept }: Stores, write: Writ
       content,
     );
     await store.drop([key]);
-    return found;
+    return ["acknowledged", [{ ...write, value: found }]];
   }
-  await mark({ instance, position, replaces: found?.id });
+  await mark({ instance, position, epoch, replaces: found?.id });
   const sending = transfer<Row>(context, key, content);
   const { body, receipt } = await sending.catch(async (error: NodeError) => {
     // This attempt is known not to count.
@@ -116,7 +130,7 @@ async function send(context: ClientContext, { store, kept }: Stores, write: Writ
   await kept.keep([{ ...write, value: row }], { session, receipt }, removalOf([write.id]), content);
   if (!row || !content) await store.drop([key]);
   else await store.keep(key, tagOf(row), new Blob([content], { type: row.media_type }));
-  return row;
+  return ["acknowledged", [{ ...write, value: row }]];
 }
 
 /** Whether the node has lost this browser's previous write to a name. */

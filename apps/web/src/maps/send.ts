@@ -1,7 +1,8 @@
 // Sends the outbox's writes to maps.
 //
 // Before a batch is first sent, it is marked with the space's position at the node. A batch that is
-// found marked may have arrived, so the node is told to skip the keys that have changed since.
+// found marked may have arrived, so the node is told to skip the keys that have changed since. If
+// the node can't tell, the write is set aside for its user to decide on.
 
 import { KeptStore } from "../kept/store.js";
 import { isRefused, mapPath, positionOf } from "../outbox.js";
@@ -9,6 +10,7 @@ import type { News, Receipted, Sender, Write } from "../outbox.js";
 import { NodeError, type Context } from "../types.js";
 
 export const WRITES = "write/";
+const CANNOT_TELL = 412;
 const MAX_BATCH = 200;
 const KEPT = { count: 10_000, bytes: 16 << 20 };
 
@@ -64,8 +66,8 @@ async function send(
     storage.write(batch.map((write) => [write.id, Object.assign(write, { sent })]));
   const session = context.session();
   const { instance } = session;
-  const query =
-    first.sent?.instance === instance ? `&unless_changed_after=${first.sent.position}` : "";
+  const since = first.sent?.instance === instance ? first.sent.position : undefined;
+  const query = since === undefined ? "" : `&if_sure=true&unless_changed_after=${since}`;
   if (!query) await mark({ instance, position: await positionOf(context, first.space) });
   const latest = new Map(batch.map((write) => [write.key, write.value]));
   const remove = [...latest.keys()].filter((key) => latest.get(key) === undefined);
@@ -76,13 +78,18 @@ async function send(
     answer = await routes.call<Receipted>("POST", `${mapPath(first)}?receipt=true${query}`, body);
   } catch (error) {
     const { status, message } = error as NodeError;
-    if (!(await isRefused(context, first, error as NodeError))) throw error;
+    if (status !== CANNOT_TELL && !(await isRefused(context, first, error as NodeError)))
+      throw error;
     // A repeated batch may have arrived before, so its parts keep their mark.
     const parts = query ? splitByKey(batch) : halve(batch);
     if (parts.every((part) => part.length)) {
       if (!query) await mark();
       for (const part of parts) await send(kept, part, announce, warn);
       return;
+    }
+    if (status === CANNOT_TELL) {
+      await kept.setAside(batch, removal);
+      return announce(["set aside", batch]);
     }
     const refusal = new NodeError(status, `the node refused "${first.key}": ${message}`);
     queueMicrotask(() => warn(Object.assign(refusal, { cause: batch.at(-1) })));

@@ -351,6 +351,8 @@ async fn remove(
 #[derive(Debug, Deserialize)]
 pub(super) struct WriteQuery {
     unless_changed_after: Option<u64>,
+    #[serde(default)]
+    if_sure: bool,
 }
 
 /// Applies a batch of changes to a map, atomically and durably on this node.
@@ -361,11 +363,14 @@ pub(super) struct WriteQuery {
         ("unless_changed_after" = Option<u64>, Query,
             description = "Skip the keys that have changed after this position. To repeat a batch \
                 safely, give this node's `status.entries` from before the first attempt."),
+        ("if_sure" = Option<bool>, Query,
+            description = "Change nothing if the changes after that position are no longer known."),
     ),
     request_body = MapBatch,
     responses(
         (status = 204),
         (status = 404, description = "No such space.", body = Problem),
+        (status = 412, description = "A key may have changed unseen.", body = Problem),
         (status = 413, description = "A key, a value or the batch is too large.",
             body = Problem),
         (status = 422,
@@ -383,7 +388,7 @@ async fn write(
 ) -> Result<StatusCode, Problem> {
     let map = open_to_write(&api, &caller, &space, &name).await?;
     let MapBatch { put, remove } = match query.unless_changed_after {
-        Some(position) => retry::skip_changed(&map, position, batch).await?,
+        Some(position) => retry::skip_changed(&map, position, query.if_sure, batch).await?,
         None => batch,
     };
     if let Some(key) = remove.iter().find(|key| put.contains_key(*key)) {

@@ -387,6 +387,10 @@ impl Session {
         };
         // The peer compared the digest that was sent, which may differ from the current one.
         self.awaiting = if advertised == theirs { Awaiting::Nothing } else { Awaiting::Rows };
+        if advertised == theirs && cx.synced.digest() != theirs {
+            // Neither equal digests nor rows will count this comparison.
+            self.progress.comparisons += 1;
+        }
         let is_sending = self.sending.own.is_some() || !self.sending.walkers.is_empty();
         if advertised == theirs && !is_sending {
             // No rows follow that would show what was written since the hello.
