@@ -157,7 +157,7 @@ function handles(
     },
     service: (name) => openService(routes, find("service", name)),
     ledger: (name) => once(name, () => openLedger(context, find("ledger", name))),
-    chain: async (name) => openChain(routes, find("chain", name)),
+    chain: async (name) => openChain(context, find("chain", name)),
     follow(name, listener, after = -1) {
       find("pipeline", name);
       return routes.watch<PipelineResult>(

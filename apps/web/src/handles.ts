@@ -1,8 +1,9 @@
 // Topics, services and chains. They need a connection, and fail at once without one.
 
 import type { Stop } from "./live.js";
-import type { Grant, Routes } from "./types.js";
+import type { Context, Grant, Routes } from "./types.js";
 import { path } from "./util.js";
+import { mayWrite } from "./wants.js";
 
 /** Signed text messages. They aren't stored: each arrives at most once, in its author's order. */
 export interface Topic {
@@ -54,11 +55,11 @@ export interface ChainDefinition {
 /** An EVM chain as of the node's latest block, for viem's `createPublicClient`. */
 export type EvmChain = Awaited<ReturnType<typeof openChain>>;
 
-export async function openChain(routes: Routes, { id, write }: Grant) {
+export async function openChain({ routes, session }: Context, { id }: Grant) {
   const route = path`/v1/chains/${id}`;
   const { viem } = await routes.call<{ viem: ChainDefinition }>("GET", route);
   const request = async <T>({ method, params }: { method: string; params?: unknown }) => {
-    const target = route + (write ? "/rpc" : "/query");
+    const target = route + (mayWrite(session(), id) ? "/rpc" : "/query");
     const answer = await routes.call<{ result: T; error?: object }>("POST", target, {
       method,
       params,

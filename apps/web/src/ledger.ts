@@ -11,7 +11,7 @@ import { addressOfKey, readSigned } from "./ledger/transaction.js";
 import { watchProved } from "./ledger/watch.js";
 import type { Live } from "./live.js";
 import { type Context, type Grant, NodeError } from "./types.js";
-import { checkSignedUp } from "./wants.js";
+import { checkSignedUp, mayWrite } from "./wants.js";
 
 export { Unproved } from "./ledger/bytes.js";
 export type { Outcome } from "./ledger/outcome.js";
@@ -54,7 +54,7 @@ export interface Ledger {
 }
 
 /** Opens a ledger, and resumes the stored payments that have no outcome yet. */
-export function openLedger(context: Context, { id, name, write }: Grant): Ledger {
+export function openLedger(context: Context, { id, name }: Grant): Ledger {
   const { routes, storage } = context;
   const state = openState(context, id);
   const payments = openPayments(context, state, id);
@@ -101,7 +101,9 @@ export function openLedger(context: Context, { id, name, write }: Grant): Ledger
     },
     async pay(request, signer) {
       checkSignedUp(context.session());
-      if (!write) throw new NodeError(403, `can't pay: this app may only read ledger ${name}`);
+      if (!mayWrite(context.session(), id)) {
+        throw new NodeError(403, `can't pay: this app may only read ledger ${name}`);
+      }
       checkOnline();
       // Refuse an invalid request before a window opens.
       checkRequest(request);

@@ -69,6 +69,10 @@ export function findGrant({ grants, visitor }: Session, kind: Kind, name: string
   throw new NodeError(403, `${kind}:${name} is not granted: add it to \`wants\``);
 }
 
+/** Whether the present user may write, which a sign-up changes while the page is open. */
+export const mayWrite = ({ grants }: Session, id: string) =>
+  grants.some((grant) => grant.id === id && grant.write);
+
 export function checkSignedUp({ visitor, may_sign_up }: Session): void {
   if (visitor !== "anonymous") return;
   const advice = may_sign_up

@@ -48,9 +48,11 @@ export function intercepted(t, node, { storage = memoryStorage(), ticket } = {})
   const link = { honest, answer: honest, storage, close: () => closing.abort() };
   t.after(link.close);
   const routes = { online: { get: () => true }, call: async (_, ...call) => link.answer(...call) };
+  const grant = { id: node.ledger, write: true };
+  const session = () => ({ grants: [grant] });
   const coins = openLedger(
-    { routes, storage, closed: closing.signal, trust: ticket && trustTickets(ticket) },
-    { id: node.ledger, write: true },
+    { routes, session, storage, closed: closing.signal, trust: ticket && trustTickets(ticket) },
+    grant,
   );
   return { coins, link };
 }

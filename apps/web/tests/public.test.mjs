@@ -8,6 +8,7 @@ import WebSocket from "ws";
 
 import { openDocument } from "../dist/documents.js";
 import { memoryStorage } from "../dist/index.js";
+import { startLedger } from "./dev-ledger.mjs";
 import { client, eventually, publish, startNode, whileSilent } from "./support.mjs";
 
 const GRANTS = ["space:s", "space:staff", "topic:t", "spaces", "invites"];
@@ -291,4 +292,17 @@ test("an origin is asked for as the node names it", async (t) => {
   await assert.rejects(visit(origins), /not granted/);
   await node.aether("app", "grant", "a", ...origins.map((origin) => `origin:${origin}`));
   await visit(origins);
+});
+
+test("a ledger that was opened before the sign-up pays after it", async (t) => {
+  const node = await startLedger(t);
+  const { alice, bob } = node;
+  await publish(node, "a", ["ledger:dev"]);
+  const door = await node.aether("-o", "json", "app", "door", "a", "ledger:dev", "--sign-up");
+  const page = await client(t, JSON.parse(door).visitors_url);
+  const coins = page.ledger("dev");
+  const pay = () => coins.pay({ to: bob.address, amount: 1n }, alice);
+  await assert.rejects(pay(), /sign up first/);
+  await page.signUp("ben");
+  assert.equal((await (await pay()).outcome).status, "final");
 });
