@@ -181,7 +181,9 @@ async function main() {
   const words = basename(project)
     .toLowerCase()
     .match(/[a-z0-9]+/g);
-  const name = words?.join("-") ?? "app";
+  // An app's name has at most 40 letters, and "wallet" is the node's.
+  const label = words?.join("-").slice(0, 40).replace(/-$/, "") ?? "app";
+  const name = label === "wallet" ? "wallet-app" : label;
 
   const { seed, port } = identity();
   const apiPort = await freePort(port);

@@ -68,7 +68,10 @@ export function request(at: Endpoint, path: string, init?: RequestInit): Promise
 /** Returns a successful response, and turns any other outcome into a `NodeError`. */
 export async function accepted(at: Endpoint, response: Promise<Response>): Promise<Response> {
   const answer = await response.catch(() => {
-    throw new NodeError(0, `no node answers at ${at.url}: start it with \`aether run\``);
+    throw new NodeError(
+      0,
+      `no node answers at ${at.url}: try again later, or start it with \`aether run\` if it is yours`,
+    );
   });
   if (answer.ok) return answer;
   throw failure({ status: answer.status, body: await answer.json().catch(() => ({})) });

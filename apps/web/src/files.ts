@@ -11,7 +11,7 @@ import { checkWritable, openMap, type SharedMap } from "./map.js";
 import type { Outbox } from "./outbox.js";
 import type { ClientContext } from "./session.js";
 import { NodeError, type Grant } from "./types.js";
-import { coalesce, newId, path, sleep } from "./util.js";
+import { coalesce, localId, path, sleep } from "./util.js";
 
 /** The least time between two searches for copies of deleted files. */
 const PRUNE_MS = 250;
@@ -144,7 +144,7 @@ function describe(rows: ReadonlyMap<string, unknown>, urlOf: (name: string) => s
 /** Adds a file or a deletion to the outbox, and returns its id there. */
 export async function enqueue(uploads: Outbox, file: FileKey, content?: Blob): Promise<string> {
   const id = uploadsOf(file) + uploads.nextId();
-  const value = content && { id: newId(), size: content.size, media_type: content.type || BYTES };
+  const value = content && { id: localId(), size: content.size, media_type: content.type || BYTES };
   const write = { id, space: file.space, map: NAMES, key: file.name, value };
   await uploads.add(write, [[contentOf(id), content]]);
   return id;

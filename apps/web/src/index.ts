@@ -15,5 +15,5 @@ export type { Presence } from "./presence.js";
 export type { ExpelOptions, InviteOptions, Member, Space, SpaceStatus } from "./spaces.js";
 export { memoryStorage } from "./storage.js";
 export { NodeError, type Access, type Grant, type Role, type Storage, type User } from "./types.js";
-export { newId } from "./util.js";
+export { newId } from "./ids.js";
 export type { Wants } from "./wants.js";

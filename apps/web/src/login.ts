@@ -5,7 +5,7 @@ import { derive, when, type Live } from "./live.js";
 import type { ClientContext } from "./session.js";
 import { NodeError } from "./types.js";
 import { countUnsent } from "./users.js";
-import { toJson, within } from "./util.js";
+import { newSecret, toJson, within } from "./util.js";
 
 const REQUEST_MS = 30_000;
 
@@ -34,16 +34,19 @@ export function openLogin(context: ClientContext): Login {
       signal: AbortSignal.timeout(REQUEST_MS),
     });
 
+  // A sign-up whose answer was lost gives the same user when it is repeated.
+  let attempt = newSecret();
   const signUp = async (name: string) => {
     const { user, visitor } = session();
     if (user) throw new NodeError(409, `can't sign up: "${user.name}" is logged in`);
     if (!visitor) throw new NodeError(404, "this node takes no sign-ups: upgrade it");
-    const answer = await post("sign-up", { name }).catch((error: NodeError) => {
+    const answer = await post("sign-up", { name, attempt }).catch((error: NodeError) => {
       // The browser has a cookie that is newer than its socket.
       if (error.status === 409) routes.reconnect();
       throw error;
     });
     const { link } = (await answer.json()) as { link: string };
+    attempt = newSecret();
     if (!context.isPage) at.headers.authorization = `Bearer ${new URL(link).hash.slice(1)}`;
     routes.reconnect();
     // The link is the only way back to this user, so it is returned even without a connection.

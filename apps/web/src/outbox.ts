@@ -33,7 +33,7 @@ export interface Write extends Place {
   /** Who made it. A tab of another user neither shows nor sends it. */
   author?: string;
   /** Set before it is first sent. `replaces` is the id of the file that then had the name. */
-  sent?: { instance: string; position: number; replaces?: string; epoch?: string };
+  sent?: { instance: string; position: number; replaces?: string };
 }
 
 /** The answer to a batch for a map. An older node's is empty. */

@@ -1,6 +1,6 @@
 import { live, type Live, type Stop } from "./live.js";
 import type { Context, Grant, NodeError, User } from "./types.js";
-import { newId, path } from "./util.js";
+import { localId, path } from "./util.js";
 
 /** What another page says. `peer` is its node. */
 export interface Present<T> {
@@ -19,7 +19,7 @@ export interface Presence<T> extends Live<Present<T>[]> {
 }
 
 export function openPresence<T>({ routes }: Context, grant: Grant, name: string): Presence<T> {
-  const page = path`/v1/spaces/${grant.id}/presence/${name}/pages/${newId()}`;
+  const page = path`/v1/spaces/${grant.id}/presence/${name}/pages/${localId()}`;
   let own: { value: T } | undefined;
   let leave: Stop | undefined;
   let isOpen = false;

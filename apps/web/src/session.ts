@@ -2,6 +2,7 @@
 
 import { openConnection, type Connection, type Endpoint } from "./connection.js";
 import { FileStore } from "./files/store.js";
+import { setNodeTime } from "./ids.js";
 import { live, when, type Live } from "./live.js";
 import { ACCEPTED } from "./page/invite.js";
 import { showNotice } from "./page/notice.js";
@@ -104,6 +105,7 @@ export async function openSession(
     prepare,
     patience: () => (isPage ? patienceOf(handshake, sessions.get() === stored) : MAX_PATIENCE_MS),
     connected(session, milliseconds) {
+      setNodeTime(session.now);
       const before = sessions.get();
       const isStale =
         before === stored ? hasStarted && isRebound(session, before) : isNewDraft(session, before);

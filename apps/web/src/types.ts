@@ -63,6 +63,8 @@ export interface Session {
   denied?: string[];
   /** The start of this user's free lanes in documents, in hex. */
   lanes?: string;
+  /** The node's time when it sent this, in milliseconds since 1970. */
+  now?: number;
   /** Set for those who came through the public door. An anonymous visitor has no `user`. */
   visitor?: "anonymous" | "signed_up" | null;
   may_sign_up?: boolean;

@@ -17,6 +17,9 @@ export function toHex(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
+/** Returns 128 random bits in hex. */
+export const newSecret = () => toHex(crypto.getRandomValues(new Uint8Array(16)));
+
 export function toBase64(bytes: Uint8Array): string {
   return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
 }
@@ -27,8 +30,8 @@ export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
 
 let lastTime = 0;
 
-/** Returns a unique id of 28 hexadecimal digits. Later ones sort after earlier ones. */
-export function newId(): string {
+/** Returns a unique id for the package's own rows, by this machine's clock. */
+export function localId(): string {
   lastTime = Math.max(lastTime + 1, Date.now());
   return idAt(lastTime);
 }

@@ -111,8 +111,8 @@ test("files", async (t) => {
     assert.equal(await text(page.files.get("lost")), "later");
   });
 
-  for (const isRestarted of [false, true]) {
-    const when = isRestarted ? "after a restart" : "in one run";
+  for (const when of ["in one run", "after a restart", "after a compaction"]) {
+    const isHidden = when === "after a compaction";
     await t.test(`whose answer is lost don't undo a deletion ${when}`, async (t) => {
       const page = await connect(t, { onError() {} });
       const send = fetch;
@@ -121,17 +121,33 @@ test("files", async (t) => {
         if (init.method !== "PUT") return answer;
         lossy.mock.restore();
         await atNode("deleted", { method: "DELETE" });
-        if (isRestarted) await node.kill().then(node.start);
+        if (when === "after a restart") await node.kill().then(node.start);
+        if (isHidden) await node.aether("space", "compact", "s");
         throw new TypeError("the link broke");
       });
       await page.files.put("deleted", "text").then(page.flush);
       assert.equal((await atNode("deleted")).status, 404);
-      await eventually(() => page.lost.get().length === Number(isRestarted));
+      await eventually(() => page.lost.get().length === Number(isHidden));
       await page.lost.get()[0]?.restore().then(page.flush);
-      assert.equal((await atNode("deleted")).ok, isRestarted);
+      assert.equal((await atNode("deleted")).ok, isHidden);
       await atNode("deleted", { method: "DELETE" });
     });
   }
+
+  await t.test("whose request is lost in a restart are sent again", async (t) => {
+    const page = await connect(t);
+    const send = fetch;
+    const lossy = t.mock.method(globalThis, "fetch", async (url, init) => {
+      if (init.method !== "PUT") return send(url, init);
+      lossy.mock.restore();
+      await node.aether("map", "put", "s", "posts", "its post", "1");
+      await node.kill().then(node.start);
+      throw new TypeError("the link broke");
+    });
+    await page.files.put("again", "text").then(page.flush);
+    assert.equal(await (await atNode("again")).text(), "text");
+    await atNode("again", { method: "DELETE" });
+  });
 
   await t.test("that are refused are reported, and hold up no other", async (t) => {
     const errors = [];

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import WebSocket from "ws";
 
-import { memoryStorage, until } from "../dist/index.js";
+import { memoryStorage, newId, until } from "../dist/index.js";
 import { client, eventually, publish, startNode } from "./support.mjs";
 
 async function setUp(t, grants = ["space:s"]) {
@@ -68,6 +68,20 @@ test("a repeated write revives no key whose deletion a compaction has hidden", a
     again.lost.get().map(({ key }) => key),
     ["tea"],
   );
+});
+
+test("new ids go by the node's clock", async (t) => {
+  const { connect } = await setUp(t);
+  const { now } = Date;
+  const ids = [];
+  for (const days of [1, -30, 0]) {
+    const clock = t.mock.method(Date, "now", () => now() + days * 86_400_000);
+    await connect();
+    ids.push(newId());
+    clock.mock.restore();
+  }
+  const hoursOff = (id) => Math.round(Math.abs(parseInt(id.slice(0, 12), 16) - now()) / 3_600_000);
+  assert.deepEqual(ids.map(hoursOff), [0, 0, 0]);
 });
 
 test("a write that the node refuses is reported, and holds up no other", async (t) => {

@@ -294,6 +294,22 @@ test("an origin is asked for as the node names it", async (t) => {
   await visit(origins);
 });
 
+test("a sign-up whose answer is lost makes one visitor", async (t) => {
+  const node = await startApp(t);
+  await node.door("--sign-up");
+  const page = await node.visit();
+  const send = fetch;
+  const lossy = t.mock.method(globalThis, "fetch", async (url, init) => {
+    lossy.mock.restore();
+    await send(url, init);
+    throw new TypeError("the link broke");
+  });
+  await assert.rejects(page.signUp("ada"), { status: 0 });
+  await page.signUp("ada");
+  const ids = (await node.json("app", "visitors", "a")).map(({ id }) => id);
+  assert.deepEqual(ids, [page.user.get().id]);
+});
+
 test("a ledger that was opened before the sign-up pays after it", async (t) => {
   const node = await startLedger(t);
   const { alice, bob } = node;

@@ -3,7 +3,7 @@
 // A group link first asks for the new guest's name.
 
 import { ACCEPTED } from "../../src/page/invite.js";
-import { toHex, toJson } from "../../src/util.js";
+import { newSecret, toHex, toJson } from "../../src/util.js";
 import type { Problem } from "../common/openapi.js";
 
 /** How long the node may take if the stored app would do. */
@@ -51,11 +51,12 @@ function askForName(): void {
   say("Choose the name that the others in this app will see.");
   form.hidden = false;
   input.focus();
+  // A repeated request uses up none of the link's places.
+  const attempt = newSecret();
   form.onsubmit = async (event) => {
     event.preventDefault();
-    // Each request would use up one of the link's places.
     button.disabled = true;
-    const body = toJson({ name: input.value.trim() });
+    const body = toJson({ name: input.value.trim(), attempt });
     const answer = await fetch("/_aether/sign-up", { method: "POST", headers, body }).catch(
       () => {},
     );

@@ -1,7 +1,7 @@
 // Exclusion between tabs. Pages without HTTPS have no Web Locks, so they store claims instead.
 
 import type { Storage } from "../types.js";
-import { newId, sleep } from "../util.js";
+import { localId, sleep } from "../util.js";
 
 /** An older claim for a short piece of work is a dead tab's. */
 const WORK_MS = 60_000;
@@ -17,7 +17,7 @@ export const lacksLocks = () => Boolean(globalThis.location) && !navigator.locks
  */
 export async function claim(storage: Storage, name: string, lifetime = Infinity) {
   const prefix = `claims/${name}`;
-  const own = prefix + newId();
+  const own = prefix + localId();
   const remove = async (key: string) => {
     await storage.write([[key, undefined]]);
     localStorage.removeItem(RELEASED + key);

@@ -5,7 +5,7 @@
 import { hash } from "../ledger/blake3.js";
 import { toUtf8 } from "../ledger/bytes.js";
 import type { User } from "../types.js";
-import { newId, path, sleep, toHex } from "../util.js";
+import { localId, path, sleep, toHex } from "../util.js";
 import { claim, isClaimed, lacksLocks, removeClaimed } from "./locks.js";
 import { isOlderNode, keyOf, mayWrite, type SpaceAccess } from "./space.js";
 
@@ -34,7 +34,7 @@ interface SeatRecord {
 }
 
 const seatKey = (space: SpaceAccess, ...id: string[]) => keyOf(space, "tabs", "seats", ...id);
-const newRecord = (): SeatRecord => ({ id: newId(), holder: newId() });
+const newRecord = (): SeatRecord => ({ id: localId(), holder: localId() });
 
 async function listSeats(space: SpaceAccess): Promise<SeatRecord[]> {
   return (await space.context.storage.list<SeatRecord>(seatKey(space))).map(([, seat]) => seat);
@@ -69,7 +69,7 @@ function lockSeat(space: SpaceAccess, seats: SeatRecord[], left: Promise<unknown
     for (const { id, isSpare } of seats) if (!isSpare) request(id);
     void sleep(seats.length && RELEASE_MS).then(() => {
       for (const { id, isSpare } of seats) if (isSpare) request(id);
-      request(newId());
+      request(localId());
     });
   });
 }
@@ -115,7 +115,7 @@ export class Seat {
     });
     const id = await (lacksLocks() ? claimSeat : lockSeat)(space, seats, left);
     const stored = await storage.get<SeatRecord>(seatKey(space, id));
-    const seat = new Seat(space, { id, holder: newId(), ...stored, isSpare: false });
+    const seat = new Seat(space, { id, holder: localId(), ...stored, isSpare: false });
     if (!stored && seats.some((listed) => listed.id === id)) seat.#leave();
     if (!stored || stored.isSpare) await seat.#save();
     // The back button may bring this page back, when another has the seat.
@@ -166,7 +166,7 @@ export class Seat {
   renew(): void {
     if (this.#spent === this.lane) return;
     this.#spent = this.lane;
-    this.#record = { ...this.#record, holder: newId() };
+    this.#record = { ...this.#record, holder: localId() };
     void this.tryLease();
   }
 

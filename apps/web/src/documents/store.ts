@@ -11,7 +11,7 @@
 // | `receipts/ID/RECEIPT` | when the node gave this receipt for received changes |
 // | `authors/ID/` | the users of the actors |
 
-import { newId } from "../util.js";
+import { localId } from "../util.js";
 import type { Address } from "./address.js";
 import { type Change, concat, readChange } from "./change.js";
 import { exclusively } from "./locks.js";
@@ -203,7 +203,7 @@ export class Store {
 
   /** The dash sorts a snapshot before the other pieces, which loads fastest. */
   #newPiece(isSnapshot: boolean): string {
-    return `${isSnapshot ? "-" : ""}${newId()}.${this.generation}`;
+    return `${isSnapshot ? "-" : ""}${localId()}.${this.generation}`;
   }
 
   #key(kind: string): string {

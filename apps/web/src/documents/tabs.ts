@@ -1,7 +1,7 @@
 // Tabs tell each other what they have stored. The news only names it: the storage is the truth.
 
 import type { Storage } from "../types.js";
-import { newId } from "../util.js";
+import { localId } from "../util.js";
 import { keyOf, type SpaceAccess } from "./space.js";
 
 /** If a write isn't confirmed in this time, its tab may have closed, and the others look. */
@@ -61,7 +61,7 @@ export function openTabs(space: SpaceAccess, hear: (news: News) => void): Share 
     else announced.set(message.id, setTimeout(finish, WRITE_MS, message));
   });
   return async (entries, news) => {
-    const id = newId();
+    const id = localId();
     tell({ id, news, isWritten: false });
     await space.context.storage.write(entries);
     tell({ id, news, isWritten: true });

@@ -6,6 +6,7 @@
 
 import { fatesOf } from "../kept/replay.js";
 import { KeptStore } from "../kept/store.js";
+import type { Get } from "../maps/copy.js";
 import { changesSince } from "../maps/cursor.js";
 import { isRefused, mapPath, positionOf } from "../outbox.js";
 import type { News, Receipted, Sender, Write } from "../outbox.js";
@@ -88,17 +89,15 @@ async function send(
   const { instance } = session;
   const mark = (sent?: Write["sent"]) =>
     context.storage.write([[write.id, Object.assign(write, { sent })]]);
-  const earlier = write.sent;
-  const since = earlier?.epoch ? { epoch: earlier.epoch, position: earlier.position } : undefined;
-  const [position, found, { epoch, changes }] = await Promise.all([
+  const earlier = write.sent?.instance === instance ? write.sent : undefined;
+  const [position, found, changes] = await Promise.all([
     positionOf(context, write.space),
     lookUp(context, key),
-    changesSince((route) => context.routes.call("GET", route), write, since),
+    earlier ? writtenSince(context, write, earlier.position) : [],
   ]);
   const hasChanged =
-    earlier?.instance === instance &&
-    (earlier.replaces !== found?.id || changes?.some(({ key }) => key === write.key));
-  if (since && !changes && !hasChanged && position !== since.position) {
+    earlier && (earlier.replaces !== found?.id || changes?.some(({ key }) => key === write.key));
+  if (!changes && !hasChanged) {
     await kept.setAside([write], removalOf([write.id]));
     return ["set aside", [write]];
   }
@@ -119,7 +118,7 @@ async function send(
     await store.drop([key]);
     return ["acknowledged", [{ ...write, value: found }]];
   }
-  await mark({ instance, position, epoch, replaces: found?.id });
+  await mark({ instance, position, replaces: found?.id });
   const sending = transfer<Row>(context, key, content);
   const { body, receipt } = await sending.catch(async (error: NodeError) => {
     // This attempt is known not to count.
@@ -131,6 +130,16 @@ async function send(
   if (!row || !content) await store.drop([key]);
   else await store.keep(key, tagOf(row), new Blob([content], { type: row.media_type }));
   return ["acknowledged", [{ ...write, value: row }]];
+}
+
+/**
+ * Returns the names that were written after a position, or `null` if the node can't tell. A restart
+ * or a rebuild hides no write, so the present epoch will do. An older node is taken to have none.
+ */
+async function writtenSince({ routes }: ClientContext, write: Write, position: number) {
+  const get: Get = (route) => routes.call("GET", route);
+  const { epoch } = await changesSince(get, write);
+  return epoch ? (await changesSince(get, write, { epoch, position })).changes : [];
 }
 
 /** Whether the node has lost this browser's previous write to a name. */

@@ -5,7 +5,7 @@
 // proof that its transaction can't take effect, and only before the app has learned that one's id.
 
 import type { Context } from "../types.js";
-import { newId, toHex, within } from "../util.js";
+import { localId, toHex, within } from "../util.js";
 import { check, join } from "./bytes.js";
 import { type Transfer, withSalt, writePayment } from "./calls.js";
 import type { Signer } from "./ed25519.js";
@@ -138,7 +138,7 @@ function openBook(context: Context, state: State, ledger: string) {
   async function add(stored: Stored): Promise<Entry> {
     const { payment } = stored;
     const request = { ...payment, id: payment.requestId };
-    const entry: Entry = [(request.id === undefined ? plain : requests) + newId(), stored];
+    const entry: Entry = [(request.id === undefined ? plain : requests) + localId(), stored];
     const surplus = (await list()).filter(
       ([, old], index, all) =>
         old.outcome &&

@@ -160,19 +160,22 @@ impl Record {
         Ok(&self.group_links.entry(name).or_insert(link).invite)
     }
 
-    /// Makes a guest by a group link's token, and returns the guest's own token.
-    pub(super) fn join_group(&mut self, token: &str, name: &str) -> Result<String, Problem> {
+    /// Makes a guest by a group link's `token`, unless one has the token `own`.
+    pub(super) fn join_group(&mut self, token: &str, name: &str, own: &str) -> Result<(), Problem> {
+        if self.guest_with(own).is_some() {
+            return Ok(());
+        }
         let ended = || forbidden("the link has expired or is used up: ask for a new one");
         let group = self.group_with(token).ok_or_else(ended)?;
         let mut link = self.group_links.remove(&group).ok_or_else(ended)?;
-        let own = random_id()?;
-        let invite = Invite { token: own.clone(), group: Some(token_hash(token)), ..link.invite };
+        let invite =
+            Invite { token: own.to_owned(), group: Some(token_hash(token)), ..link.invite };
         self.add_guest(self.new_guest(random_key(name)?)?, invite)?;
         link.uses_left -= 1;
         if link.uses_left > 0 {
             self.group_links.insert(group, link);
         }
-        Ok(own)
+        Ok(())
     }
 
     /// Returns the key for a new guest. A guest whose invite has ended may still have spaces.

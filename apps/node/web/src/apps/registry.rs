@@ -261,7 +261,9 @@ pub fn stored_access(data: &Path) -> anyhow::Result<Vec<StoredAccess>> {
         }));
         all.extend(record.door.as_ref().map(|_| StoredAccess {
             kind: "grant",
-            what: format!("by which anybody uses the app {app}, and its visitors write"),
+            what: format!(
+                "by which anybody uses the app {app}; `aether app visitors {app}` lists who writes"
+            ),
             revoke: format!("aether app door {app} --shut"),
         }));
         all.extend(record.grants.iter().map(|grant| {

@@ -19,7 +19,6 @@ use tokio::sync::{Mutex, OnceCell};
 use super::{
     AppHost, forbidden,
     guests::{random_key, token_hash},
-    random_id,
     registry::Record,
 };
 
@@ -106,15 +105,19 @@ impl Visitors {
         Ok(all)
     }
 
-    /// Durably adds a visitor, and returns their token.
+    /// Durably adds a visitor, unless one has this token.
     pub(super) async fn add(
         &self,
         app: &Record,
         name: &str,
+        token: &str,
         limit: u32,
-    ) -> Result<String, Problem> {
+    ) -> Result<(), Problem> {
         let instance = &app.instance;
         let _turn = self.turn.lock().await;
+        if self.with_token(instance, token)?.is_some() {
+            return Ok(());
+        }
         let count: u32 = self.read(&format!("{instance}/count"))?.unwrap_or_default();
         if count >= limit {
             return Err(forbidden(format!(
@@ -128,14 +131,13 @@ impl Visitors {
                 break key;
             }
         };
-        let token = random_id()?;
-        let visitor = Visitor { token_hash: token_hash(&token), used: 0 };
+        let visitor = Visitor { token_hash: token_hash(token), used: 0 };
         let changes = [
             (format!("{instance}/visitor/{key}"), Some(encode(&visitor))),
             (format!("{instance}/token/{}", visitor.token_hash), Some(encode(&key))),
             (format!("{instance}/count"), Some(encode(&(count + 1)))),
         ];
-        self.write(changes, Durability::Synced).await.map(|()| token)
+        self.write(changes, Durability::Synced).await
     }
 
     /// Durably removes a visitor. Returns whether there was one with this key.

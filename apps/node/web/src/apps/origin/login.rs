@@ -17,17 +17,33 @@ use super::{
 use crate::apps::{
     forbidden,
     guests::{link_with, token_hash},
-    invalid,
+    invalid, random_id,
 };
 
 /// How long a browser keeps an invite, in seconds: the most that browsers allow.
 const COOKIE_AGE: u64 = 400 * 86_400;
 const MAX_NAME: usize = 64;
+const TOKEN_LEN: usize = 32;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SignUp {
     name: String,
+    /// A secret from which the token is derived, so that a repeated request makes no second user.
+    attempt: Option<String>,
+}
+
+impl SignUp {
+    fn token(&self, app: &str) -> Result<String, Problem> {
+        match &self.attempt {
+            None => random_id(),
+            Some(secret) if secret.len() >= TOKEN_LEN => {
+                let hash = token_hash(&json!(["sign-up", app, secret, self.name]).to_string());
+                Ok(hash[..TOKEN_LEN].to_owned())
+            }
+            Some(_) => Err(invalid(format!("invalid attempt: expected {TOKEN_LEN} random digits"))),
+        }
+    }
 }
 
 /// Returns the header that sets tokens as a cookie, which the app's scripts can't read.
@@ -79,24 +95,27 @@ pub(super) async fn sign_up(visit: &Visit, request: Request) -> Result<Response,
     if group_link.is_none() && visit.who()? == Who::Anonymous && visit.bearer().is_some() {
         return Err(no_invite());
     }
-    let SignUp { name } = read_json(request).await?;
-    let name = name.trim();
+    let new: SignUp = read_json(request).await?;
+    let token = new.token(&visit.app)?;
+    let name = new.name.trim();
     if !(1..=MAX_NAME).contains(&name.len()) || name.contains(char::is_control) {
         return Err(invalid(format!(
             "invalid name {name:?}: expected one line of 1 to {MAX_NAME} bytes"
         )));
     }
-    let token = match group_link {
+    match group_link {
         Some(link) => {
-            host.registry.change(|apps| apps.get_mut(&visit.app)?.join_group(link, name)).await?
+            host.registry
+                .change(|apps| apps.get_mut(&visit.app)?.join_group(link, name, &token))
+                .await?;
         }
-        None => add_visitor(visit, name).await?,
-    };
+        None => add_visitor(visit, name, &token).await?,
+    }
     let link = link_with(&visit.url_of(&visit.app).unwrap_or_default(), &token);
     Ok((cookie(visit, &token), Json(json!({ "link": link }))).into_response())
 }
 
-async fn add_visitor(visit: &Visit, name: &str) -> Result<String, Problem> {
+async fn add_visitor(visit: &Visit, name: &str, token: &str) -> Result<(), Problem> {
     let (app, who) = visit.admit_any(|app, who| (app.clone(), who))?;
     let door = app.door.as_ref().filter(|door| door.sign_up);
     let door =
@@ -105,7 +124,7 @@ async fn add_visitor(visit: &Visit, name: &str) -> Result<String, Problem> {
     limits
         .ok_or_else(|| Problem::conflict("you have a name here already: log out first"))?
         .sign_up()?;
-    visit.origins.host.visitors.add(&app, name, door.max_visitors).await
+    visit.origins.host.visitors.add(&app, name, token, door.max_visitors).await
 }
 
 /// Takes the cookie away. The links that gave it stay valid.

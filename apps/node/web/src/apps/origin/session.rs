@@ -13,7 +13,10 @@ use data_encoding::HEXLOWER;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 
-use super::visit::{Visit, Who};
+use super::{
+    receipts,
+    visit::{Visit, Who},
+};
 use crate::apps::{WALLET, hints::title, registry::Record};
 
 #[derive(Debug, Serialize)]
@@ -21,6 +24,7 @@ pub(super) struct Session {
     #[serde(flatten)]
     pub(super) terms: Terms,
     spaces: BTreeMap<String, SpaceView>,
+    now: u64,
 }
 
 /// The part of a session that is known without asking a space.
@@ -149,7 +153,7 @@ impl Session {
             };
             spaces.insert(grant.id.clone(), view);
         }
-        Ok(Self { terms, spaces })
+        Ok(Self { terms, spaces, now: receipts::now() })
     }
 
     pub(super) fn space(&self, id: &str) -> Option<&Space> {
