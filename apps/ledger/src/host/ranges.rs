@@ -37,10 +37,13 @@ impl Host<'_> {
         Box::new(rows.map(|(key, value)| (key[1..].to_vec(), value)))
     }
 
-    /// Like [`rows`](Self::rows). In the [first edition](crate::Ledger::is_second_edition), whose
-    /// blocks must keep their results, it takes and returns [whole keys](crate::row_key) instead.
+    /// Like [`rows`](Self::rows), which new code should use. If the range starts at a
+    /// [whole key](crate::row_key), which is any that begins with `x`, it takes and returns whole
+    /// keys instead, as [`ReadRows::range`] does. So it always does in the
+    /// [first edition](crate::Ledger::is_second_edition), whose blocks must keep their results.
     pub fn range(&self, keys: Range<&[u8]>) -> KeyValues<'_> {
-        if self.params.is_second_edition { self.rows(keys) } else { ReadRows::range(self, keys) }
+        let are_whole = !self.params.is_second_edition || keys.start.first() == Some(&APP_ROWS);
+        if are_whole { ReadRows::range(self, keys) } else { self.rows(keys) }
     }
 
     /// Merges the call's changes of the keys from `start` on, while they `match`, over stored rows.

@@ -31,6 +31,9 @@ impl Application for Queue {
         match call {
             Call::Count { end } => {
                 let keys = &b"due/"[..]..end.as_bytes();
+                let whole = [keys.start, keys.end].map(aether_ledger::row_key);
+                let by_whole_keys = host.range(&whole[0][..]..&whole[1][..]).count();
+                assert_eq!(by_whole_keys, host.rows(keys.clone()).count());
                 let found = [host.range(keys.clone()).count(), host.rows(keys).count()];
                 host.write(b"found", &found);
                 Ok(())
