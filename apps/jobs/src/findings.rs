@@ -29,6 +29,19 @@ impl Sighting {
         let start = (file.len().saturating_sub(160)..).find(|at| file.is_char_boundary(*at));
         Self { file: file[start.unwrap_or(0)..].to_owned(), line, text: format!("{text:.300}") }
     }
+
+    pub(crate) const fn line(&self) -> Option<u64> {
+        self.line
+    }
+}
+
+/// Returns the error for two cells of a column whose currencies differ.
+pub(crate) fn two_currencies(column: &str, one: &Sighting, other: &Sighting) -> String {
+    format!(
+        "column {column} has two currencies, {:?} ({one}) and {:?} ({other}): select the rows of \
+         one by --where, or convert them",
+        one.text, other.text
+    )
 }
 
 /// The place alone.
@@ -54,6 +67,8 @@ pub(crate) struct Findings {
     #[n(4)] late_proofs: BTreeMap<(u64, bool), Sighting>,
     /// The indices of the wanted columns that no row has, if there are any rows.
     #[n(5)] absent: Option<BTreeSet<usize>>,
+    /// By the index of a wanted column, up to two of its currencies, each with a cell.
+    #[cbor(n(6), default)] currencies: BTreeMap<usize, BTreeMap<String, Sighting>>,
 }
 
 fn keep_first(kept: &mut Option<Sighting>, other: Option<Sighting>) {
@@ -93,6 +108,15 @@ impl Findings {
         }
     }
 
+    pub(crate) fn see_currency(&mut self, column: usize, currency: &str, cell: &Sighting) {
+        let seen = self.currencies.entry(column).or_default();
+        let first = seen.entry(currency.into()).or_insert_with(|| cell.clone());
+        *first = cell.min(first).clone();
+        if seen.len() > 2 {
+            seen.pop_last();
+        }
+    }
+
     /// Records that some rows were read, none of which has these columns.
     pub(crate) fn lack(&mut self, columns: &BTreeSet<usize>) {
         self.absent.get_or_insert_with(|| columns.clone()).retain(|one| columns.contains(one));
@@ -102,8 +126,9 @@ impl Findings {
     pub(crate) fn place_on(&mut self, node: &str) {
         let single = [&mut self.bad_line, &mut self.assumed_point, &mut self.proved_comma];
         let noted = self.notes.values_mut().map(|(place, _)| place);
-        for place in single.into_iter().flatten().chain(noted).chain(self.late_proofs.values_mut())
-        {
+        let amounts = self.currencies.values_mut().flat_map(BTreeMap::values_mut);
+        let numbers = self.late_proofs.values_mut().chain(amounts);
+        for place in single.into_iter().flatten().chain(noted).chain(numbers) {
             place.file = format!("{} on {node:.64}", place.file);
         }
     }
@@ -118,6 +143,9 @@ impl Findings {
         for (key, number) in &other.late_proofs {
             let first = self.late_proofs.entry(*key).or_insert_with(|| number.clone());
             *first = number.min(first).clone();
+        }
+        for (column, seen) in &other.currencies {
+            seen.iter().for_each(|(currency, cell)| self.see_currency(*column, currency, cell));
         }
         other.absent.iter().for_each(|columns| self.lack(columns));
     }
@@ -139,6 +167,12 @@ impl Findings {
                  `--decimal comma` or `--decimal point`",
                 point.text
             ));
+        }
+        for (column, seen) in &self.currencies {
+            if let [one, other] = Vec::from_iter(seen.values())[..] {
+                let name = program.wanted_columns().get(*column).copied().unwrap_or_default();
+                return Some(two_currencies(name, one.min(other), one.max(other)));
+            }
         }
         let query = &program.query;
         let is_needed = |name: &&str| {

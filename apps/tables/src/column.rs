@@ -1,12 +1,12 @@
 //! Type inference for a table's columns: the cells of a column are all numbers or all text.
 //! Inferring per cell would mix types, such as the number 123 among the strings 007 and 12a.
 
-use std::{collections::BTreeMap, net::Ipv4Addr};
+use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
 use serde_json::{Value, json};
 
-use crate::{exact_json, text::Diagnostic};
+use crate::{exact_json, numbers::Amount, text::Diagnostic};
 
 /// A decimal separator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -18,31 +18,6 @@ pub enum Decimal {
     #[n(0)] Point,
     /// `1,5`
     #[n(1)] Comma,
-}
-
-impl Decimal {
-    /// Rewrites a number that uses this separator with a point and without grouping: `1.234,50`
-    /// becomes `1234.50`. Returns `None` if the part before the separator isn't a number. The rest
-    /// isn't checked.
-    pub fn normalize(self, cell: &str) -> Option<String> {
-        let cell = cell.trim().replace('\u{2212}', "-");
-        // 192.168.178.101 is far more often an address than 192 billion.
-        if cell.parse::<Ipv4Addr>().is_ok() {
-            return None;
-        }
-        let (sign, cell) = cell.strip_prefix('-').map_or(("", &cell[..]), |cell| ("-", cell));
-        let (cell, exponent) = cell.split_at(cell.find(['e', 'E']).unwrap_or(cell.len()));
-        let (mark, other) = match self {
-            Self::Point => ('.', ','),
-            Self::Comma => (',', '.'),
-        };
-        let (whole, fraction) = match cell.split_once(mark) {
-            Some((whole, fraction)) => (whole, format!(".{fraction}")),
-            None => (cell, String::new()),
-        };
-        let whole = ungrouped(whole, other)?;
-        Some(format!("{sign}{whole}{fraction}{exponent}"))
-    }
 }
 
 /// The byte offset of a cell's row, and the cell's text.
@@ -79,8 +54,15 @@ pub(crate) struct Column {
     no_json: Option<Cell>,
     no_bool: Option<Cell>,
     number: Option<Cell>,
-    /// A number with a currency or a percent sign.
-    amount: Option<Cell>,
+    /// A number with a percent sign.
+    percentage: Option<Cell>,
+    /// The first currency, and its cell.
+    currency: Option<(&'static str, Cell)>,
+    other_currency: Option<Cell>,
+    /// A number that may as well be a code, such as a phone number.
+    code: Option<Cell>,
+    /// Whether a number is unlike any code.
+    has_quantity: bool,
     /// A JSON string, array or object, which shows that JSON is intended.
     json: Option<Cell>,
     /// A number whose value depends on the decimal separator.
@@ -102,7 +84,10 @@ impl Column {
         let keep = |first: &mut Option<Cell>| {
             first.get_or_insert_with(|| (at, cell.to_owned()));
         };
-        let numbers = [Decimal::Point, Decimal::Comma].map(|decimal| number(cell, decimal));
+        let amounts = [Decimal::Point, Decimal::Comma].map(|mark| mark.amount(cell.as_bytes()));
+        let numbers = amounts.each_ref().map(|amount| value(amount.as_ref()?));
+        let amount = amounts.iter().flatten().next();
+        amount.into_iter().for_each(|amount| self.observe_amount(at, cell, amount));
         for (number, no_number) in numbers.iter().zip(&mut self.no_number) {
             if number.is_none() {
                 keep(no_number);
@@ -115,7 +100,8 @@ impl Column {
         if let Some(number) = numbers.into_iter().flatten().next() {
             keep(&mut self.number);
             let printed = number.to_string();
-            if cell.contains(['e', 'E']) && printed != cell.trim() {
+            let has_exponent = amount.is_some_and(|amount| amount.number.contains(['e', 'E']));
+            if has_exponent && printed != cell.trim() {
                 self.scientific.get_or_insert_with(|| ((at, cell.to_owned()), number));
             }
         }
@@ -124,12 +110,12 @@ impl Column {
             Ok(_) => {}
             Err(_) => keep(&mut self.no_json),
         }
-        let bare = cell.trim().trim_matches(['$', '€', '£', '¥', '%']);
-        if self.amount.is_none()
+        let bare = cell.trim().trim_matches('%');
+        if self.percentage.is_none()
             && bare != cell.trim()
             && [Decimal::Point, Decimal::Comma].iter().any(|mark| number(bare, *mark).is_some())
         {
-            keep(&mut self.amount);
+            keep(&mut self.percentage);
         }
         if boolean(cell).is_none() {
             keep(&mut self.no_bool);
@@ -139,6 +125,41 @@ impl Column {
         {
             keep(&mut self.version);
         }
+    }
+
+    fn observe_amount(&mut self, at: u64, cell: &str, amount: &Amount) {
+        let Amount { number, currency, may_be_code } = amount;
+        let copy = || (at, cell.to_owned());
+        if *may_be_code {
+            self.code.get_or_insert_with(copy);
+        } else {
+            self.has_quantity |=
+                currency.is_some() || number.len() < 4 || number.contains(['-', '.']);
+        }
+        if let Some(currency) = *currency
+            && self.currency.get_or_insert_with(|| (currency, copy())).0 != currency
+        {
+            self.other_currency.get_or_insert_with(copy);
+        }
+    }
+
+    /// Returns why the column is text, if all its cells could be numbers.
+    fn objection(&self) -> Option<Diagnostic> {
+        if self.no_number.iter().all(Option::is_some) {
+            return None;
+        }
+        if let Some(((_, (_, first)), (at, cell))) =
+            self.currency.as_ref().zip(self.other_currency.as_ref())
+        {
+            let why = format!(
+                "{cell:?} is in another currency than {first:?}, so the column is imported as text"
+            );
+            return Some(Diagnostic::new(*at, why));
+        }
+        let (at, cell) = self.code.as_ref().filter(|_| !self.has_quantity)?;
+        let why =
+            format!("{cell:?} may be a code or a phone number, so the column is imported as text");
+        Some(Diagnostic::new(*at, why))
     }
 
     /// Whether all cells are JSON.
@@ -167,7 +188,7 @@ impl Column {
 
     /// Infers the column's type, using `decimal` for ambiguous numbers.
     pub(crate) fn kind(&self, decimal: Option<Decimal>) -> Result<Kind, Diagnostic> {
-        if self.is_versions() {
+        if self.is_versions() || self.objection().is_some() {
             return Ok(Kind::Text);
         }
         if let [None, None] = &self.no_number {
@@ -204,6 +225,9 @@ impl Column {
             );
             return (kind == Kind::Text).then(|| Diagnostic::new(*at, why));
         }
+        if let Some(objection) = self.objection() {
+            return Some(objection);
+        }
         match (kind, &self.number, &self.scientific) {
             (Kind::Text, Some((_, number)), _) => {
                 // For each decimal separator, some cell is not a number. Report the later of those
@@ -216,7 +240,7 @@ impl Column {
                 Some(Diagnostic::new(*at, why))
             }
             (Kind::Text, None, _) => {
-                let (at, cell) = self.amount.as_ref()?;
+                let (at, cell) = self.percentage.as_ref()?;
                 let why = format!("{cell:?} has a unit, so the column is imported as text");
                 Some(Diagnostic::new(*at, why))
             }
@@ -224,6 +248,14 @@ impl Column {
                 let why = format!(
                     "{cell} is imported as {number}: check that a spreadsheet hasn't rounded it; \
                      pass --text if it isn't a number"
+                );
+                Some(Diagnostic::new(*at, why))
+            }
+            (Kind::Number(_), ..) => {
+                let (_, (at, cell)) = self.currency.as_ref()?;
+                let why = format!(
+                    "{cell:?} and the rest of the column are imported as numbers, without the \
+                     currency; pass --text to keep it"
                 );
                 Some(Diagnostic::new(*at, why))
             }
@@ -248,31 +280,18 @@ fn boolean(cell: &str) -> Option<Value> {
     (is("true") || is("false")).then(|| Value::Bool(is("true")))
 }
 
-/// Parses a human-formatted number: `1234.5`, `1,234.50`, `1'234.5`, `1.2345E+03`. Rejects extra
-/// leading zeros and numbers that can't be stored exactly.
-pub(crate) fn number(cell: &str, decimal: Decimal) -> Option<Value> {
-    let json = decimal.normalize(cell)?;
+fn number(cell: &str, decimal: Decimal) -> Option<Value> {
+    value(&decimal.amount(cell.as_bytes())?)
+}
+
+/// Returns an amount as JSON. Rejects extra leading zeros and numbers that can't be stored exactly.
+fn value(amount: &Amount) -> Option<Value> {
+    let json = &amount.number;
     let number = exact_json::value(json.as_bytes()).ok().filter(Value::is_number)?;
     // In a narrow column, a spreadsheet writes 36 as 3.6E+01.
     let short = json.contains('E').then(|| number.as_f64()).flatten();
     let short = short.filter(|number| number.fract() == 0.0 && number.abs() < 1e15);
     Some(short.map_or(number, |number| json!(number as i64)))
-}
-
-/// Strips the thousands separators from an integer. An ordinary space doesn't count as one, because
-/// it also separates the parts of phone numbers and postcodes.
-fn ungrouped(whole: &str, mark: char) -> Option<String> {
-    let Some(apart) = whole.chars().find(|c| !c.is_ascii_digit()) else {
-        return Some(whole.to_owned());
-    };
-    let is_known = [mark, '\'', '’', '\u{a0}', '\u{202f}', '\u{2009}'].contains(&apart);
-    let mut groups = whole.split(apart);
-    let first = groups.next()?;
-    let is_sound = is_known
-        && matches!(first.len(), 1..=3)
-        && !first.starts_with('0')
-        && groups.all(|group| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit()));
-    is_sound.then(|| whole.replace(apart, ""))
 }
 
 #[cfg(test)]
@@ -325,7 +344,6 @@ mod tests {
             "007",
             "+49 30 1234",
             "030-1234",
-            "12 345",
             "12%",
             "1.2.2024",
             "12:30",

@@ -2,12 +2,14 @@
 
 mod detect;
 mod doubt;
+mod end;
 
 use std::ops::Range;
 
 pub use self::{
     detect::{FirstRow, SAMPLE_BYTES},
     doubt::Doubt,
+    end::{Footnotes, MAX_FOOTNOTE_BYTES, starts_with_rule},
 };
 use crate::{
     dialect::{Dialect, Quoting},

@@ -21,6 +21,8 @@ pub struct Hints {
     #[n(4)] pub columns: Vec<String>,
     /// The decimal mark.
     #[n(5)] pub decimal: Option<Decimal>,
+    /// The first words of the row above which the table ends.
+    #[n(6)] pub end_at: Option<String>,
 }
 
 impl Hints {
@@ -32,6 +34,7 @@ impl Hints {
         header_line: None,
         columns: Vec::new(),
         decimal: None,
+        end_at: None,
     };
 
     /// Whether a hint is given that applies only to rows with separators, and not to JSON.
@@ -40,6 +43,7 @@ impl Hints {
             || self.quoting.is_some()
             || self.header_line.is_some()
             || !self.columns.is_empty()
+            || self.end_at.is_some()
     }
 
     /// Checks that a table can have this form.
@@ -58,6 +62,10 @@ impl Hints {
         if self.header_line == Some(0) {
             let why = "invalid --header-line 0: lines count from 1; name the columns of a table \
                        without a header by --columns";
+            return Err(Error::InvalidHint(why.into()));
+        }
+        if self.end_at.as_ref().is_some_and(|words| words.trim().is_empty()) {
+            let why = "invalid --end-at \"\": give the first words of the row below the table";
             return Err(Error::InvalidHint(why.into()));
         }
         let mut seen = std::collections::BTreeSet::new();

@@ -44,17 +44,21 @@ pub mod scan;
 mod table;
 mod text;
 pub mod time;
+mod totals;
 
 pub use self::{
     binary::binary_format,
     column::Decimal,
     dialect::{Dialect, Quoting},
     error::Error,
-    form::{Doubt, FirstRow, Fit, Form, SAMPLE_BYTES},
+    form::{
+        Doubt, FirstRow, Fit, Footnotes, Form, MAX_FOOTNOTE_BYTES, SAMPLE_BYTES, starts_with_rule,
+    },
     hints::Hints,
     layout::Layout,
-    numbers::Evidence,
+    numbers::{Amount, Evidence},
     row::{Flaw, OwnedRow, Row},
-    table::{BadLine, Entry, Options, Table, is_totals_label},
+    table::{BadLine, Entry, Options, Table},
     text::{Decoder, Encoding, Text, needs_decoder},
+    totals::is_totals_label,
 };

@@ -149,7 +149,25 @@ impl<'a> Row<'a> {
         let bytes = self.bytes().trim_ascii_end();
         let start = &bytes[..bytes.len().min(100)];
         let more = if start.len() < bytes.len() { "…" } else { "" };
-        format!("row {:?}{more} {flaw}", String::from_utf8_lossy(start))
+        let advice = end_advice(&String::from_utf8_lossy(&self.first_filled().unwrap_or_default()));
+        format!("row {:?}{more} {flaw}{advice}", String::from_utf8_lossy(start))
+    }
+
+    /// Returns the first cell that isn't empty.
+    pub(crate) fn first_filled(&self) -> Option<Cow<'a, [u8]>> {
+        (0..self.len()).map(|index| self.cell(index)).find(|cell| !cell.is_empty())
+    }
+}
+
+/// Returns the end of a message, which says how to end a table above a row that starts like this.
+pub(crate) fn end_advice(cell: &str) -> String {
+    let is_unfit = |c: char| c.is_control() || "'`\u{fffd}".contains(c);
+    let line = cell.trim().split(is_unfit).next().unwrap_or_default();
+    // What follows a colon, such as a date, differs from file to file.
+    let label = line.split_inclusive(':').next().unwrap_or_default();
+    match label.split_inclusive(' ').take(3).collect::<String>().trim_end() {
+        words if words.is_empty() || words.len() > 60 => String::new(),
+        words => format!("; if footnotes start here, pass `--end-at '{words}'`"),
     }
 }
 

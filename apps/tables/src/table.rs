@@ -5,7 +5,7 @@
 
 mod header;
 
-use std::io::{Seek as _, SeekFrom};
+use std::io::{Read as _, Seek as _, SeekFrom};
 
 use serde_json::{Map, Value};
 
@@ -17,18 +17,8 @@ use crate::{
     hints::Hints,
     row::{Flaw, OwnedRow},
     text::{Diagnostic, Text},
+    totals::is_totals_label,
 };
-
-/// Common labels of a totals row.
-const TOTALS: [&str; 9] =
-    ["total", "totals", "grand total", "subtotal", "sum", "summe", "gesamt", "somme", "totale"];
-
-/// Whether a cell is a common label of a totals row.
-#[inline]
-pub fn is_totals_label(cell: &[u8]) -> bool {
-    let cell = cell.strip_suffix(b":").unwrap_or(cell);
-    TOTALS.iter().any(|label| cell.eq_ignore_ascii_case(label.as_bytes()))
-}
 
 /// Options that can't be inferred from a table. By default, the columns `key` and `value` are read.
 #[derive(Clone, Debug, Default)]
@@ -133,6 +123,8 @@ impl Table {
             let why = "header found here; the lines above it are skipped";
             warnings.push(Diagnostic::new(self.header.form.header.start as u64, why));
         }
+        let ends = "the table ends here; this row and those below it are skipped";
+        warnings.extend(self.header.end.map(|at| Diagnostic::new(at, ends)));
         let mut padded = None;
         let mut repeated = None;
         let mut joined = None;
@@ -212,7 +204,9 @@ impl Table {
         let unread = move |error: Error| Diagnostic::new(top, error.to_string());
         let from =
             self.text.reader().and_then(|mut from| from.seek(SeekFrom::Start(top)).map(|_| from));
-        let rows = self.header.form.dialect.stream(from.map_err(|error| unread(error.into()))?);
+        let from = from.map_err(|error| unread(error.into()))?;
+        let length = self.header.end.map_or(u64::MAX, |end| end - top);
+        let rows = self.header.form.dialect.stream(from.take(length));
         Ok(rows.map(move |row| {
             let row = row.map_err(unread)?;
             let at = top + row.place.offset;

@@ -139,7 +139,8 @@ impl<S: Sink> Reader<'_, S> {
     }
 
     fn csv(&mut self, text: impl Read, table: &Table, top: &[u8]) -> Result<()> {
-        let form = table.form(top, &self.query.hints);
+        let hints = &self.query.hints;
+        let mut form = table.form(top, hints);
         let file = &self.piece.name;
         if table.columns.len() != self.selector.names.len()
             || table.columns.iter().any(|column| *column >= form.names.len())
@@ -147,11 +148,13 @@ impl<S: Sink> Reader<'_, S> {
             return Err(TaskError::permanent("the split was made for other columns"));
         }
         self.report.findings.lack(&BTreeSet::new());
+        form.columns.clone_from(&table.columns);
         let mut doubts = BTreeMap::new();
-        form.dialect.read(text, |row| -> Result<()> {
+        let has_end = self.piece.is_unfinished || self.piece.range.end == self.piece.file_size;
+        let footnotes = form.read(text, hints, has_end, |row| -> Result<()> {
             match form.fit(row) {
                 Ok(Fit::Data) => {
-                    if form.is_suspect(row, &self.query.hints) {
+                    if form.is_suspect(row, hints) {
                         let line = Some(self.line());
                         self.report.findings.note(file, line, &Flaw::JoinedRows.to_string());
                     }
@@ -173,6 +176,11 @@ impl<S: Sink> Reader<'_, S> {
             *self.lines += row.lines();
             Ok(())
         })?;
+        if let Some(footnotes) = footnotes {
+            self.report.count("rows below tables", footnotes.rows);
+            let note = "the table ends here; this row and those below it are skipped";
+            self.report.findings.note(file, Some(self.line()), note);
+        }
         for (doubt, line) in doubts {
             let note = format!("this row is counted, but {doubt}; --where can leave it out");
             self.report.findings.note(file, Some(line), &note);

@@ -1,10 +1,12 @@
 //! Reads the numbers of one piece with one decimal mark.
 
+use std::collections::BTreeMap;
+
 use aether_tables::{Decimal as Mark, Evidence};
 
-use super::{excerpt, piece::Piece};
+use super::{excerpt, piece::Piece, selector::Cells};
 use crate::{
-    findings::{Findings, Sighting},
+    findings::{Findings, Sighting, two_currencies},
     fold::{Decimal, FoldError},
     program::{Program, query::decimal_mark},
 };
@@ -42,6 +44,10 @@ pub(super) struct Numbers<'a> {
     assumed: Option<Sighting>,
     /// The number that proved the mark, if the file's first rows didn't.
     proof: Option<Sighting>,
+    /// The currencies in the current row, by the index of their columns.
+    in_row: Vec<(usize, &'static str)>,
+    /// By the column, its currency and the first cell with it.
+    currencies: BTreeMap<usize, (&'static str, Sighting)>,
 }
 
 impl<'a> Numbers<'a> {
@@ -50,15 +56,56 @@ impl<'a> Numbers<'a> {
             Some(table) => table.decimal.map(decimal_mark),
             None => program.decimal().or(Some(Mark::Point)),
         };
-        Self { piece, mark, is_given: program.decimal().is_some(), assumed: None, proof: None }
+        Self {
+            piece,
+            mark,
+            is_given: program.decimal().is_some(),
+            assumed: None,
+            proof: None,
+            in_row: Vec::new(),
+            currencies: BTreeMap::new(),
+        }
     }
 
-    /// Parses a cell of this line. Returns `None` for a missing value.
+    /// Forgets the currencies of the last row.
     #[inline]
-    pub(super) fn read(&mut self, cell: &[u8], line: u64) -> Result<Option<Decimal>, Bad> {
+    pub(super) fn start_row(&mut self) {
+        self.in_row.clear();
+    }
+
+    /// Checks the currencies of a row that counts against those of earlier ones.
+    #[inline]
+    pub(super) fn keep_row(
+        &mut self,
+        row: &impl Cells,
+        names: &[&str],
+        line: u64,
+    ) -> Result<(), Bad> {
+        for &(column, currency) in &self.in_row {
+            let cell = || {
+                let text = row.text(column);
+                Sighting::new(&self.piece.name, Some(line), &String::from_utf8_lossy(&text))
+            };
+            let (known, first) =
+                self.currencies.entry(column).or_insert_with(|| (currency, cell()));
+            if *known != currency {
+                return Err(Bad::guess(two_currencies(names[column], first, &cell())));
+            }
+        }
+        Ok(())
+    }
+
+    /// Parses a cell of this wanted column and line. Returns `None` for a missing value.
+    #[inline]
+    pub(super) fn read(
+        &mut self,
+        cell: &[u8],
+        column: usize,
+        line: u64,
+    ) -> Result<Option<Decimal>, Bad> {
         match Decimal::parse(cell) {
             Ok(number) if self.mark == Some(Mark::Point) || !cell.contains(&b'.') => Ok(number),
-            plain => self.read_marked(cell, line, plain),
+            plain => self.read_marked(cell, column, line, plain),
         }
     }
 
@@ -66,6 +113,7 @@ impl<'a> Numbers<'a> {
     fn read_marked(
         &mut self,
         cell: &[u8],
+        column: usize,
         line: u64,
         plain: Result<Option<Decimal>, FoldError>,
     ) -> Result<Option<Decimal>, Bad> {
@@ -96,10 +144,9 @@ impl<'a> Numbers<'a> {
             }
         }
         let mark = self.mark.unwrap_or(Mark::Point);
-        match mark.read(cell) {
-            Some(number) => Decimal::parse(number.as_bytes()).map_err(Bad::row),
-            None => Err(self.refuse(cell, mark)),
-        }
+        let amount = mark.amount(cell).ok_or_else(|| self.refuse(cell, mark))?;
+        self.in_row.extend(amount.currency.map(|currency| (column, currency)));
+        Decimal::parse(amount.number.as_bytes()).map_err(Bad::row)
     }
 
     fn refuse(&self, cell: &[u8], mark: Mark) -> Bad {
@@ -119,7 +166,12 @@ impl<'a> Numbers<'a> {
     }
 
     /// Reports what other pieces may contradict.
-    pub(super) fn finish(self, findings: &mut Findings) {
+    pub(super) fn finish(self, names: &[&str], findings: &mut Findings) {
+        for (column, (currency, cell)) in &self.currencies {
+            findings.see_currency(*column, currency, cell);
+            let note = format!("the amounts in column {} are in {currency}", names[*column]);
+            findings.note(&self.piece.name, cell.line(), &note);
+        }
         if let Some(number) = self.assumed {
             findings.assume_point(number);
         }

@@ -156,10 +156,11 @@ impl<'a> Selector<'a> {
             false => Err(bad),
         };
         self.values.clear();
+        self.numbers.start_row();
         for index in self.roles.values.clone() {
             let read = |cell: &[u8]| match row.is_literal(index) {
                 true => Decimal::parse(cell).map_err(Bad::row),
-                false => self.numbers.read(cell, line),
+                false => self.numbers.read(cell, index, line),
             };
             match self.roles.needs.value(&row.text(index), read) {
                 Ok(value) => self.values.push(value),
@@ -170,7 +171,7 @@ impl<'a> Selector<'a> {
         for (index, test) in &self.roles.tests {
             let outcome = match row.is_literal(*index) {
                 true => test.holds(&row.text(*index)).map_err(Bad::row),
-                false => holds(test, &row.text(*index), &mut self.numbers, line),
+                false => holds(test, &row.text(*index), *index, &mut self.numbers, line),
             };
             match outcome {
                 Ok(holds) => is_wanted &= holds && row.has(*index),
@@ -180,7 +181,10 @@ impl<'a> Selector<'a> {
         match first_bad {
             _ if !is_wanted => Ok(false),
             Some(bad) => Err(bad),
-            None => self.build_key(row, line).map(|()| true),
+            None => {
+                self.build_key(row, line)?;
+                self.numbers.keep_row(row, &self.names, line).map(|()| true)
+            }
         }
     }
 
@@ -225,7 +229,7 @@ impl<'a> Selector<'a> {
     }
 
     pub(super) fn finish(self, file: &str, findings: &mut Findings) {
-        self.numbers.finish(findings);
+        self.numbers.finish(&self.names, findings);
         if self.respellable.is_some() {
             findings.note(file, self.respellable, AS_WRITTEN);
         }
@@ -235,9 +239,15 @@ impl<'a> Selector<'a> {
     }
 }
 
-fn holds(test: &Test, cell: &[u8], numbers: &mut Numbers, line: u64) -> Result<bool, Bad> {
+fn holds(
+    test: &Test,
+    cell: &[u8],
+    column: usize,
+    numbers: &mut Numbers,
+    line: u64,
+) -> Result<bool, Bad> {
     if test.is_numeric() {
-        match numbers.read(cell, line) {
+        match numbers.read(cell, column, line) {
             Ok(number) => return Ok(test.holds_number(number)),
             Err(bad) if !bad.can_skip || Decimal::parse(cell).is_ok() => return Err(bad),
             Err(_) => {}

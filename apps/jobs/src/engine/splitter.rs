@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use aether_tables::{Dialect, Quoting};
-use memchr::memrchr;
+use aether_tables::{Dialect, MAX_FOOTNOTE_BYTES, Quoting, starts_with_rule};
+use memchr::{memchr_iter, memrchr};
 
 use super::{
     BUFFER_BYTES, CancellationToken, Result, SourceFile, Split, check_cancel,
@@ -105,10 +105,11 @@ impl Splitter<'_> {
             None => self.line_borders(&file, whole.len())?,
         };
         let end = if is_growing { borders.last } else { whole.len() };
+        let last_cut = self.last_cut(&file, &whole, end)?;
         let mut pieces = Vec::new();
         let mut start = 0;
         for (cut, lines) in
-            borders.cuts.into_iter().filter(|(cut, _)| *cut < end && !whole.is_alone)
+            borders.cuts.into_iter().filter(|(cut, _)| *cut < end && *cut <= last_cut)
         {
             pieces.push(Piece { range: start..cut, ..whole.clone() });
             start = cut;
@@ -117,6 +118,22 @@ impl Splitter<'_> {
         }
         pieces.push(Piece { range: start..end, is_unfinished: end < whole.len(), ..whole });
         Ok(pieces)
+    }
+
+    /// Returns the last place where a file may be cut. Only the piece in which a table ends can
+    /// tell that the rows after that are footnotes.
+    fn last_cut(&self, mut file: &File, whole: &Piece, end: u64) -> Result<u64> {
+        if whole.is_alone || self.program.query.hints.end_at.is_some() {
+            return Ok(0);
+        } else if whole.table.is_none() || !matches!(self.program.map, Map::Columns(_)) {
+            return Ok(end);
+        }
+        // The line endings before and after the footnotes don't count as theirs.
+        let start =
+            file.seek(SeekFrom::Start(end.saturating_sub(MAX_FOOTNOTE_BYTES as u64 + 2)))?;
+        let tail = read_start(file, end - start)?;
+        let rule = memchr_iter(b'\n', &tail).find(|at| starts_with_rule(&tail[at + 1..]));
+        Ok(rule.map_or(end, |at| start + at as u64 + 1))
     }
 
     /// Reads the whole table: only what comes before a line feed tells whether it is in quotes.

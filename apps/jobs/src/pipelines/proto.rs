@@ -13,6 +13,7 @@ mod follower;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
 mod keys;
+mod notation;
 mod records;
 mod results;
 mod source;
@@ -132,6 +133,7 @@ pub(super) struct Part {
     limits: Limits,
     progress: Progress,
     windows: Windows,
+    notation: Option<notation::Notation>,
     actions: VecDeque<Action>,
     /// The size of the journal's steps.
     journal_bytes: usize,
@@ -167,6 +169,7 @@ impl Part {
             limits,
             progress: Progress::default(),
             windows: Windows::default(),
+            notation: None,
             actions: VecDeque::new(),
             journal_bytes: journal.iter().map(|record| RECORD_OVERHEAD + record.bytes.len()).sum(),
             owes_step: true,
@@ -334,7 +337,7 @@ impl Part {
 
     fn new_step(&self) -> Entry {
         let progress = Progress { steps: self.progress.steps + 1, ..self.progress };
-        Entry { progress, ..Entry::default() }
+        Entry { progress, notation: self.notation.clone(), ..Entry::default() }
     }
 
     fn commit(&mut self, step: Entry) {
@@ -348,7 +351,7 @@ impl Part {
 
     fn snapshot(&mut self) {
         let spans = take(&mut self.windows.spans);
-        let entry = Entry { is_snapshot: true, progress: self.progress, spans, ..Entry::default() };
+        let entry = Entry { is_snapshot: true, progress: self.progress, spans, ..self.new_step() };
         self.append(&encode(&entry), self.progress);
         self.windows.spans = entry.spans;
         self.actions.push_back(Action::Purge);
@@ -363,7 +366,8 @@ impl Part {
 
     /// Applies an entry, and returns the actions that publish its outputs.
     fn apply(&mut self, entry: Entry) -> impl Iterator<Item = Action> + use<> {
-        let Entry { is_snapshot, progress, spans, passed: mut results, notices } = entry;
+        let Entry { is_snapshot, progress, spans, passed: mut results, notices, notation } = entry;
+        self.notation = notation;
         if is_snapshot {
             self.windows = Windows::default();
         }

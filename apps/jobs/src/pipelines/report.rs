@@ -46,9 +46,13 @@ pub(super) async fn status(broker: &Broker, listing: Listing) -> Result<Pipeline
         parts.push(PartStatus { state, reason, warning, node, counts, lag, watermark, memory });
     }
     // It is enough that the subjects of one part have what the pipeline looks for.
-    if parts.iter().any(|part| part.counts.counted > 0 && part.warning.is_none()) {
+    let is_sound =
+        |part: &PartStatus| matches!(part.warning, None | Some(Warning::CountsTotals(_)));
+    if parts.iter().any(|part| part.counts.counted > 0 && is_sound(part)) {
         for part in &mut parts {
-            part.warning.take_if(|warning| !matches!(warning, Warning::RejectsAll(_)));
+            part.warning.take_if(|warning| {
+                !matches!(warning, Warning::RejectsAll(_) | Warning::CountsTotals(_))
+            });
         }
     }
     Ok(PipelineStatus { pipeline, key: signed.key(), source: listing.source, parts })

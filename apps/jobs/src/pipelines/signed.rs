@@ -10,7 +10,7 @@ use minicbor::{
     encode::{Error as EncodeError, Write},
 };
 
-use super::{pipeline::Pipeline, window::Window};
+use super::{format::EventFormat, pipeline::Pipeline, window::Window};
 use crate::{
     error::Error,
     ids::{JobId, Key, decode, encode},
@@ -21,6 +21,8 @@ const PIPELINE: Domain = Domain::new("aether 2026-12 pipeline v1");
 /// A stand-in's `grep`, which is invalid, and is shown in the error. A release that adds settings
 /// must use another for them.
 const STAND_IN: &str = "*** upgrade this node: the pipeline has settings of version 2 ***";
+/// The same for `--end-at`, which release 0.1.1 would skip.
+const STAND_IN_3: &str = "*** upgrade this node: the pipeline has settings of version 3 ***";
 
 /// What is signed.
 struct Terms(JobId, Pipeline);
@@ -43,7 +45,11 @@ impl Pipeline {
             || matches!(self.window, Some(Window::Calendar(_)))
             || self.folds.iter().any(|fold| fold.is_new())
             || self.conditions.iter().any(|condition| condition.test(&times).is_of_times())
-            || self.grep.as_deref() == Some(STAND_IN)
+            || self.is_stand_in()
+    }
+
+    fn is_stand_in(&self) -> bool {
+        matches!(self.grep.as_deref(), Some(STAND_IN | STAND_IN_3))
     }
 }
 
@@ -57,10 +63,12 @@ impl<C> Encode<C> for Terms {
         if !pipeline.needs_stand_in() {
             return encoder.encode((id, pipeline))?.ok();
         }
+        let has_end =
+            matches!(&pipeline.format, Some(EventFormat::Csv(hints)) if hints.end_at.is_some());
         let stand_in = Pipeline {
             to: pipeline.to.clone(),
             parts: pipeline.parts,
-            grep: Some(STAND_IN.into()),
+            grep: Some(if has_end { STAND_IN_3 } else { STAND_IN }.into()),
             ..Pipeline::new(&pipeline.name, &pipeline.from)
         };
         encoder.encode((id, stand_in))?.encode(pipeline)?.ok()
@@ -70,8 +78,7 @@ impl<C> Encode<C> for Terms {
 impl<C> Decode<'_, C> for Terms {
     fn decode(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Self, DecodeError> {
         let (id, first): (JobId, Pipeline) = decoder.decode()?;
-        let is_stand_in = first.grep.as_deref() == Some(STAND_IN);
-        Ok(Self(id, if is_stand_in { decoder.decode()? } else { first }))
+        Ok(Self(id, if first.is_stand_in() { decoder.decode()? } else { first }))
     }
 }
 
@@ -109,8 +116,20 @@ mod tests {
     use super::*;
     use crate::{
         fold::Fold,
-        pipelines::{EventFormat, Period},
+        pipelines::{Hints, Period},
     };
+
+    #[test]
+    fn the_end_of_a_table_has_a_stand_in_that_release_0_1_1_refuses() {
+        let mut hints = Hints::NONE;
+        hints.end_at = Some("Source".into());
+        let format = Some(EventFormat::Csv(hints));
+        let pipeline = Pipeline { format, ..Pipeline::new("test", "in") };
+        let signed = pipeline.sign(JobId([0; 6]), &SecretKey::from_bytes([1; 32]));
+        assert_eq!(signed.open().unwrap().1, pipeline);
+        let (_, seen): (JobId, Pipeline) = signed.0.open(PIPELINE).unwrap();
+        assert!(seen.check().unwrap_err().to_string().contains("version 3"));
+    }
 
     #[test]
     fn the_first_release_refuses_each_new_setting_and_nothing_else() {

@@ -71,6 +71,8 @@ pub enum Warning {
     UnknownField(String),
     /// No event has passed the map and the filters. For an alarm, that may be right.
     FiltersAll,
+    /// This many rows of tables were counted, but look like totals.
+    CountsTotals(u64),
 }
 
 /// What the part does, as the rest of a sentence.
@@ -83,6 +85,9 @@ impl fmt::Display for Warning {
             Self::RejectsAll(count) => write!(f, "rejects every event ({count} in a row)"),
             Self::UnknownField(name) => write!(f, "has found the field {name:?} in no event"),
             Self::FiltersAll => f.write_str("has filtered out every event so far"),
+            Self::CountsTotals(count) => {
+                write!(f, "has counted rows that look like totals ({count}): see `tail --rejected`")
+            }
         }
     }
 }

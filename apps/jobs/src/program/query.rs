@@ -18,11 +18,11 @@ use crate::{
 };
 
 /// The newest revision of programs that this release runs. The first release's is 0.
-pub(crate) const REVISION: u32 = 1;
+pub(crate) const REVISION: u32 = 2;
 /// The variable in which a map command finds the name of the node whose files it reads.
 pub(crate) const NODE_VARIABLE: &str = "map_input_node";
-/// The CBOR tag before a program of revision 1.
-const TAG: Tag = Tag::new(0xae7_0001);
+/// With its revision added, the CBOR tag before a program of any but the first release.
+const TAG_BASE: u64 = 0xae7_0000;
 const MAX_TOP: u32 = 100_000;
 
 /// How a program reads tables, and which rows and keys it wants.
@@ -129,6 +129,9 @@ impl Program {
 
     /// Returns the revision that a node needs to run the program.
     pub(crate) fn revision(&self) -> u32 {
+        if self.query.hints.end_at.is_some() {
+            return 2;
+        }
         let knows_node = matches!(&self.map, Map::Command(line) if line.contains(NODE_VARIABLE));
         let has_new_folds = self.reading_folds().iter().any(|fold| fold.is_new());
         (!self.query.is_none() || has_new_folds || knows_node).into()
@@ -142,6 +145,7 @@ impl Program {
             ("--where", !conditions.is_empty()),
             ("--time", time.is_some()),
             ("--columns", !hints.columns.is_empty()),
+            ("--end-at", hints.end_at.is_some()),
             ("--skip-bad-lines or --list-bad-lines", *bad_lines != BadLines::Fail),
         ] {
             require(has_columns || !is_given, || {
@@ -155,8 +159,8 @@ impl Program {
         let may_be_csv = matches!(self.format, None | Some(Format::Csv))
             && !matches!(self.map, Map::Lines | Map::Words | Map::Grep(_));
         require(may_be_csv || !hints.describes_rows(), || {
-            "--separator, --quoting, --header-line and --columns apply only to CSV that --by, \
-             --value or --map reads"
+            "--separator, --quoting, --header-line, --end-at and --columns apply only to CSV that \
+             --by, --value or --map reads"
                 .into()
         })?;
         require(hints.encoding.is_none() || self.format != Some(Format::Whole), || {
@@ -214,7 +218,7 @@ pub(crate) fn encode_tagged<C, W: encode::Write>(
     _: &mut C,
 ) -> Result<(), encode::Error<W::Error>> {
     if program.revision() > 0 {
-        encoder.tag(TAG)?;
+        encoder.tag(Tag::new(TAG_BASE + u64::from(program.revision())))?;
     }
     encoder.encode(program)?.ok()
 }
@@ -223,7 +227,8 @@ pub(crate) fn decode_tagged<C>(
     decoder: &mut Decoder<'_>,
     _: &mut C,
 ) -> Result<Program, decode::Error> {
-    if decoder.datatype()? == Type::Tag && decoder.tag()? != TAG {
+    let known = TAG_BASE + 1..=TAG_BASE + u64::from(REVISION);
+    if decoder.datatype()? == Type::Tag && !known.contains(&decoder.tag()?.as_u64()) {
         return Err(decode::Error::message("unknown revision of a program"));
     }
     decoder.decode()

@@ -44,9 +44,13 @@ fn finding(status: PipelineStatus) -> Option<Finding> {
         format!("pipeline {name} is {}: {}", part.state, reason.lines().next()?)
     } else {
         let warnings = status.parts.iter().filter_map(|part| part.warning.as_ref());
-        let warning = warnings.min_by_key(|warning| **warning == Warning::FiltersAll)?;
+        // A row may be data although its label is that of totals.
+        let is_doubt = |warning: &Warning| matches!(warning, Warning::CountsTotals(_));
+        let rank = |warning: &&Warning| (is_doubt(warning), **warning == Warning::FiltersAll);
+        let warning = warnings.min_by_key(rank)?;
         // Without windows it may be an alarm, which has had no cause.
-        hinders = *warning != Warning::FiltersAll || status.pipeline.window.is_some();
+        let is_alarm = *warning == Warning::FiltersAll && status.pipeline.window.is_none();
+        hinders = !is_alarm && !is_doubt(warning);
         if let Warning::RejectsAll(_) = warning {
             advice = format!("see why with `aether pipeline tail {name} --rejected`");
         }

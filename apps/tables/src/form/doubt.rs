@@ -1,7 +1,10 @@
 //! Rows that fit their table, but may be no data. Each is judged by itself, wherever it is.
 
 use super::Form;
-use crate::{row::Row, table::is_totals_label};
+use crate::{row::Row, totals::is_totals_label};
+
+/// The number of leading cells in which a label of totals is looked for.
+const LABEL_CELLS: usize = 3;
 
 /// What a row may be instead of data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -22,7 +25,8 @@ fn is_amount(cell: &[u8]) -> bool {
 }
 
 impl Form {
-    /// Judges a row that [fits](Self::fit) as data.
+    /// Judges a row that [fits](Self::fit) as data. A label of totals may be in one of the first
+    /// cells, or in one of the [`columns`](Self::columns).
     #[inline]
     pub fn doubt(&self, row: &Row) -> Option<Doubt> {
         if row.len() < 2 {
@@ -32,8 +36,12 @@ impl Form {
         if (first == self.leads[0] || row.lead(1) == self.leads[1]) && self.is_like_header(row) {
             return Some(Doubt::Header);
         }
-        // All labels of totals start with these letters.
-        if matches!(first, 0 | b'g' | b's' | b't') { self.totals(row) } else { None }
+        let is_label = |index: usize| row.lead(index) >= b'a' && is_totals_label(&row.cell(index));
+        let wanted = self.columns.iter().copied().filter(|index| *index >= LABEL_CELLS);
+        if (0..LABEL_CELLS).chain(wanted).filter(|index| *index < row.len()).any(is_label) {
+            return Some(Doubt::Totals);
+        }
+        if first == 0 { self.totals(row) } else { None }
     }
 
     /// Whether at least half of the cells repeat their column's name, and all could be names.

@@ -1,13 +1,13 @@
 //! The columns of keys and values, and which rows can become entries.
 
-use std::io::Read as _;
+use std::io::{Read as _, Seek as _, SeekFrom};
 
 use super::Options;
 use crate::{
     csv_writer::needs_escape,
     error::Error,
     form::{Fit, Form, SAMPLE_BYTES},
-    row::Row,
+    row::{Row, end_advice},
     scan::count_lines,
     text::Text,
 };
@@ -25,6 +25,8 @@ pub(super) struct Header {
     is_exported: bool,
     /// Whether rows above the header are skipped.
     pub(super) has_title: bool,
+    /// Where the footnotes begin.
+    pub(super) end: Option<u64>,
 }
 
 /// What a row below the header is.
@@ -72,7 +74,14 @@ impl Header {
         // A `sep=` line doesn't count as a title.
         let has_title = form.title_rows > usize::from(Form::declared_separator(&start).is_some());
         let lines = count_lines(&start[..form.header.end]);
-        Ok(Self { key: form.columns[0], form, lines, value, is_exported, has_title })
+        let mut rows = text.reader()?;
+        let top = rows.seek(SeekFrom::Start(form.header.end as u64))?;
+        // An export of texts may end with the key "____" and an empty value.
+        let may_have_rule = !(is_exported && options.is_text);
+        let footnotes = form.read(rows, &options.hints, may_have_rule, |_| Ok::<_, Error>(()));
+        // Reading the rows fails likewise, and names the line.
+        let end = footnotes.ok().flatten().map(|footnotes| top + footnotes.offset);
+        Ok(Self { key: form.columns[0], form, lines, value, is_exported, has_title, end })
     }
 
     /// Unescapes a cell that `aether map export` has [escaped](crate::csv_writer::escape).
@@ -124,8 +133,10 @@ impl Header {
             (None, key) => key,
         };
         if !options.is_text && self.value.is_some_and(|index| row[index].trim().is_empty()) {
+            // One word is far more often a key than a footnote.
+            let advice = if key.contains([' ', ':']) { end_advice(key) } else { String::new() };
             return Err(format!(
-                "{key:?} has no value: write null, or pass --text for an empty string"
+                "{key:?} has no value: write null, or pass --text for an empty string{advice}"
             ));
         }
         Ok(key)

@@ -90,3 +90,27 @@ fn differences_from_pipelines_are_said() {
     job.program.query.window = Some("month".into());
     assert!(notes(&job).contains("all windows together"));
 }
+
+#[test]
+fn only_the_rows_that_count_must_have_one_currency() {
+    let mut job = Fixture::new(columns("", "v"), folds("sum"))
+        .file("a", "k,v\nus,$1\n")
+        .file("b", "k,v\nus,$2\nuk,£4\n")
+        .file("c", "k,v\nde,8 €\n");
+    job.program.query.conditions = vec!["k!=uk".parse().unwrap()];
+    job.fails_with(r#"two currencies, "$1" (a, line 2) and "8 €" (c, line 2)"#);
+    job.program.query.conditions = vec!["k=us".parse().unwrap()];
+    assert_eq!(job.text(), "3\n");
+    assert_eq!(notes(&job), "a, line 2: the amounts in column v are in $");
+}
+
+#[test]
+fn the_end_of_a_table_is_refused_by_release_0_1_1() {
+    let mut program = Program::new(columns("k", ""), None);
+    program.query.hints.end_at = Some("Source".into());
+    let job = crate::Job::new(program, crate::Input::Staged(Vec::new()));
+    let bytes = job.to_bytes();
+    let mut decoder = minicbor::Decoder::new(&bytes);
+    assert_eq!(decoder.array().and_then(|_| decoder.tag()).unwrap().as_u64(), 0xae7_0002);
+    assert_eq!(crate::Job::from_bytes(&bytes), Ok(job));
+}

@@ -1,12 +1,16 @@
 //! Deciding what becomes of each event of a step.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, VecDeque},
+};
 
 use serde_json::json;
 
 use super::{
     events::{Event, Refusal, Rules, unreadable},
     keys::{Spelling, StoredKeys},
+    notation::Traits,
     records::{Entry, Signs},
     source::Line,
     time::{BEFORE_ALL, millis},
@@ -61,17 +65,46 @@ impl<'a> Batch<'a> {
         let mut event = Event::default();
         let mut found = vec![None; rules.fields.len()];
         for line in lines {
-            let outcome = rules.parse(line, &mut found, &mut event).and_then(|text| {
-                if let Some(shape) = &rules.shape {
-                    return self.count(shape, line, &event);
-                }
-                self.folded.step.passed.push(text.into_owned().into());
-                Ok(())
-            });
+            let parsed = rules.parse(line, &mut found, &mut event);
+            let outcome = match event.traits.take() {
+                Some(traits) => self.accept_row(line, parsed, &event, traits),
+                None => parsed.and_then(|text| self.accept(line, text, &event)),
+            };
             self.record(line, outcome);
         }
         self.signs.unseen_fields &= !event.seen_fields;
         self.finish()
+    }
+
+    fn accept(&mut self, line: Line<'_>, text: Cow<[u8]>, event: &Event) -> Result<(), Refusal> {
+        if let Some(shape) = &self.rules.shape {
+            return self.count(shape, line, event);
+        }
+        self.folded.step.passed.push(text.into_owned().into());
+        Ok(())
+    }
+
+    /// Accepts a row of a table, if it writes its numbers as the earlier ones did.
+    fn accept_row(
+        &mut self,
+        line: Line<'_>,
+        parsed: Result<Cow<[u8]>, Refusal>,
+        event: &Event,
+        traits: Traits,
+    ) -> Result<(), Refusal> {
+        let notation = self.folded.step.notation.get_or_insert_default();
+        // A condition may have compared a number with the wrong mark.
+        notation.admit_marks(&traits).map_err(unreadable)?;
+        let text = parsed?;
+        notation.check_currencies(&traits).map_err(unreadable)?;
+        self.accept(line, text, event)?;
+        self.folded.step.notation.get_or_insert_default().add_currencies(traits);
+        if event.is_totals {
+            *self.signs.totals.get_or_insert(0) += 1;
+            let detail = "this row is counted, but looks like totals: see --where and --end-at";
+            self.notify(line, "totals", detail);
+        }
+        Ok(())
     }
 
     /// Adds what the map printed for some lines, of which `last` is the last.
@@ -151,8 +184,7 @@ impl<'a> Batch<'a> {
 
     /// Counts an event's fate, and writes the notice of a rejected one.
     fn record(&mut self, line: Line<'_>, outcome: Result<(), Refusal>) {
-        let step = &mut self.folded.step;
-        let counts = &mut step.progress.counts;
+        let counts = &mut self.folded.step.progress.counts;
         if counts.read == 0 {
             self.signs.unseen_fields = (1 << self.rules.fields.len()) - 1;
             self.signs.is_map_silent = false;
@@ -174,11 +206,15 @@ impl<'a> Batch<'a> {
         };
         *count += 1;
         self.signs.rejected_in_a_row = rejected_before + 1;
+        self.notify(line, reason, &detail);
+    }
+
+    fn notify(&mut self, line: Line<'_>, reason: &str, detail: &str) {
         let event = String::from_utf8_lossy(&line.text[..line.text.len().min(MAX_QUOTED_BYTES)]);
         let mut notice = json!({"reason": reason, "detail": detail, "event": event});
         if self.rules.pipeline.map.is_none() {
             notice["sequence"] = line.message.sequence.into();
         }
-        step.notices.push(notice.to_string().into_bytes().into());
+        self.folded.step.notices.push(notice.to_string().into_bytes().into());
     }
 }

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{
     access_log,
     keys::quoted,
+    notation::Traits,
     source::{Line, SourceMessage},
     span::Cell,
     table::{self, Column, Table},
@@ -52,6 +53,10 @@ pub(super) struct Event {
     pub(super) values: Vec<Cell>,
     /// A bit for each of the pipeline's fields that this event or an earlier one had.
     pub(super) seen_fields: u64,
+    /// How a row of a table writes its numbers.
+    pub(super) traits: Option<Traits>,
+    /// Whether it is a row that looks like totals.
+    pub(super) is_totals: bool,
 }
 
 impl Event {
@@ -149,13 +154,15 @@ impl Rules {
     ) -> Result<Cow<'a, [u8]>, Refusal> {
         event.key.clear();
         event.values.clear();
+        event.traits = None;
+        event.is_totals = false;
         if let Some(Err(why)) = &line.message.table {
             return Err(unreadable(format!("the whole message: {why}")));
         } else if self.regex.as_ref().is_some_and(|regex| !regex.is_match(line.text)) {
             return Err(Refusal::Filtered);
         }
         check_size(line.text)?;
-        if let Some(json) = self.convert(line)? {
+        if let Some(json) = self.convert(line, event)? {
             check_size(json.as_bytes())?;
             let line = Line { text: json.as_bytes(), ..line };
             self.parse_json(line, &mut vec![None; found.len()], event)?;
@@ -169,9 +176,12 @@ impl Rules {
     }
 
     /// Returns an event of another format as JSON.
-    fn convert(&self, line: Line<'_>) -> Result<Option<String>, Refusal> {
+    fn convert(&self, line: Line<'_>, event: &mut Event) -> Result<Option<String>, Refusal> {
         if let Some(Ok(table)) = &line.message.table {
-            return table.to_json(line.text, self.shape.is_none()).map(Some).map_err(unreadable);
+            return table
+                .to_json(line.text, self.shape.is_none(), event)
+                .map(Some)
+                .map_err(unreadable);
         }
         if self.pipeline.format != Some(EventFormat::AccessLog) || line.text.starts_with(b"{") {
             return Ok(None);

@@ -6,7 +6,7 @@
 use minicbor::{Decode, Encode, bytes::ByteVec};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::windows::Spans;
+use super::{notation::Notation, windows::Spans};
 use crate::pipelines::{
     pipeline::Pipeline,
     status::{Counts, Warning},
@@ -60,6 +60,8 @@ pub(super) struct Signs {
     #[n(2)] pub(super) unseen_fields: u64,
     /// Whether the map has had lines, but has never printed one.
     #[n(3)] pub(super) is_map_silent: bool,
+    /// The number of rows that were counted, but look like totals.
+    #[n(4)] pub(super) totals: Option<u64>,
 }
 
 impl Progress {
@@ -86,7 +88,8 @@ impl Progress {
         if let Some(name) = pipeline.fields().nth(unseen as usize).filter(|_| unseen < expected) {
             return Some(Warning::UnknownField(name.clone()));
         }
-        (counted == 0 && (read > 0 || signs.is_map_silent)).then_some(Warning::FiltersAll)
+        let filters_all = counted == 0 && (read > 0 || signs.is_map_silent);
+        filters_all.then_some(Warning::FiltersAll).or(signs.totals.map(Warning::CountsTotals))
     }
 }
 
@@ -114,6 +117,8 @@ pub(super) struct Entry {
     /// The results of a pipeline without windows.
     #[n(3)] pub(super) passed: Vec<ByteVec>,
     #[n(4)] pub(super) notices: Vec<ByteVec>,
+    /// All that is settled after this entry, if the events are rows of tables.
+    #[n(5)] pub(super) notation: Option<Notation>,
 }
 
 #[derive(Clone, Debug, Encode, Decode)]

@@ -3,11 +3,15 @@
 use std::{io::Read as _, ops::Range};
 
 use aether_tables::{
-    Decimal::{self as DecimalMark, Comma, Point},
+    Decimal::{self as DecimalMark, Point},
     Decoder, Doubt, Evidence, FirstRow, Fit, Form, Hints, Row, SAMPLE_BYTES, needs_decoder,
 };
 
-use super::keys::quoted;
+use super::{
+    events::Event,
+    keys::quoted,
+    notation::{Cell, Traits, ambiguous, unexpected_mark},
+};
 use crate::fold::{Decimal, is_missing};
 
 /// A column that a pipeline reads.
@@ -25,8 +29,7 @@ pub(crate) struct Table {
     rows: Vec<Range<u32>>,
     /// The indexes of the columns that are read as numbers.
     numeric: Vec<usize>,
-    /// The decimal mark of all messages: the given one, or a point if commas separate the cells.
-    fixed_mark: Option<DecimalMark>,
+    given_mark: Option<DecimalMark>,
     /// The marks that are given, or else that some number of this message needs.
     proven_marks: Vec<DecimalMark>,
     /// Whether nobody has said where the header is.
@@ -83,7 +86,9 @@ impl Table {
         let mut proven_marks = Vec::from_iter(hints.decimal);
         let mut text = Vec::new();
         let mut rows = Vec::new();
-        for row in form.dialect.rows(&all[form.header.end..]) {
+        let below = &all[form.header.end..];
+        let end = form.footnotes(below, hints).map_or(below.len(), |notes| notes.offset as usize);
+        for row in form.dialect.rows(&below[..end]) {
             let row = row.row();
             match form.fit(&row) {
                 Ok(Fit::Empty | Fit::Header) => continue,
@@ -103,9 +108,16 @@ impl Table {
             text.extend(row.bytes().strip_suffix(b"\r").unwrap_or(row.bytes()));
             rows.push(start..text.len() as u32);
         }
-        let fixed_mark = hints.decimal.or((form.dialect.separator == b',').then_some(Point));
         let guesses_header = hints.header_line.is_none() && hints.columns.is_empty();
-        Ok(Self { form, text, rows, numeric, fixed_mark, proven_marks, guesses_header })
+        Ok(Self {
+            form,
+            text,
+            rows,
+            numeric,
+            given_mark: hints.decimal,
+            proven_marks,
+            guesses_header,
+        })
     }
 
     pub(super) fn names(&self) -> &[String] {
@@ -116,54 +128,84 @@ impl Table {
         self.rows.iter().map(|row| &self.text[row.start as usize..row.end as usize])
     }
 
-    /// Returns one of the rows as an object: all its cells, or only those that are read.
-    pub(super) fn to_json(&self, text: &[u8], is_whole: bool) -> Result<String, String> {
+    /// Returns one of the rows as an object: all its cells, or only those that are read. Notes in
+    /// `event` what the object doesn't show.
+    pub(super) fn to_json(
+        &self,
+        text: &[u8],
+        is_whole: bool,
+        event: &mut Event,
+    ) -> Result<String, String> {
         let row = self.form.dialect.rows(text).next().ok_or("empty row")?;
         let row = row.row();
-        self.form.fit(&row).map_err(|flaw| flaw.to_string())?;
-        if self.guesses_header && self.form.doubt(&row) == Some(Doubt::Header) {
+        self.form.fit(&row).map_err(|flaw| row.explain(flaw))?;
+        let doubt = self.form.doubt(&row);
+        if self.guesses_header && doubt == Some(Doubt::Header) {
             return Err(format!("the row {}: if it is data, pass --header-line", Doubt::Header));
         }
         let mut fields = Vec::new();
+        let mut traits = Traits::default();
         for (index, name) in self.form.names.iter().enumerate().take(row.len()) {
             if !is_whole && !self.form.columns.contains(&index) {
                 continue;
             }
             let cell = row.cell(index);
             let json = match str::from_utf8(&cell) {
-                Ok(cell) if self.numeric.contains(&index) => self.number(cell),
+                Ok(cell) if self.numeric.contains(&index) => self.number(name, cell, &mut traits),
                 Ok(cell) => Ok(quoted(cell)),
                 Err(_) => Err("invalid UTF-8: pass --encoding".into()),
             };
             let json = json.map_err(|why| format!("column {name}: {why}"))?;
             fields.push(format!("{}:{json}", quoted(name)));
         }
+        event.traits = Some(traits);
+        event.is_totals = matches!(doubt, Some(Doubt::Totals | Doubt::Unlabeled));
         Ok(format!("{{{}}}", fields.join(",")))
     }
 
-    /// Returns a cell as JSON. One that is no number with any mark stays a text.
-    fn number(&self, cell: &str) -> Result<String, String> {
-        let bytes = cell.as_bytes();
-        let mark = match (Evidence::of(bytes), &self.proven_marks[..]) {
-            (Evidence::None, _) => self.fixed_mark.unwrap_or(Point),
+    /// Returns the decimal mark of a cell, which `copy` copies.
+    fn mark(
+        &self,
+        cell: &str,
+        copy: impl Fn() -> Cell,
+        traits: &mut Traits,
+    ) -> Result<DecimalMark, String> {
+        // If commas separate the cells, a point is usual.
+        let has_commas = self.form.dialect.separator == b',';
+        let mark = match (Evidence::of(cell.as_bytes()), &self.proven_marks[..]) {
+            (Evidence::None, _) => return Ok(self.given_mark.unwrap_or(Point)),
             (Evidence::Proves(mark), _) | (Evidence::Ambiguous, &[mark]) => mark,
-            (_, []) if self.fixed_mark.is_some() && !cell.contains(',') => Point,
-            _ => {
-                return Err(format!(
-                    "ambiguous number {cell}: pass `--decimal {Comma}` or `--decimal {Point}`"
-                ));
+            (_, [])
+                if has_commas && !cell.contains(',') && Point.read(cell.as_bytes()).is_some() =>
+            {
+                traits.assumed_point = Some(copy());
+                Point
             }
+            _ => return Err(ambiguous(cell)),
         };
-        if let Some(fixed) = self.fixed_mark.filter(|fixed| *fixed != mark) {
-            return Err(format!(
-                "{cell:.60} is among numbers with a decimal {mark}, but a {fixed} is expected: \
-                 pass `--decimal {mark}`"
-            ));
+        let usual = (has_commas && self.proven_marks.len() > 1).then_some(Point);
+        if let Some(expected) = self.given_mark.or(usual).filter(|expected| *expected != mark) {
+            return Err(unexpected_mark(cell, mark, expected));
         }
-        let number = mark.read(bytes).and_then(|plain| Decimal::parse(plain.as_bytes()).ok()?);
+        if has_commas && self.given_mark.is_none() {
+            traits.marks.push((copy(), mark));
+        }
+        Ok(mark)
+    }
+
+    /// Returns a cell as JSON. One that is no number with any mark stays a text.
+    fn number(&self, column: &str, cell: &str, traits: &mut Traits) -> Result<String, String> {
+        let bytes = cell.as_bytes();
+        let copy = || Cell { column: column.into(), text: format!("{cell:.60}") };
+        let amount = self.mark(cell, copy, traits)?.amount(bytes);
+        let currency = amount.as_ref().and_then(|amount| amount.currency);
+        traits.currencies.extend(currency.map(|currency| (copy(), currency)));
+        let number = amount.and_then(|amount| Decimal::parse(amount.number.as_bytes()).ok()?);
         Ok(match number {
             // It may also be a key, such as a postcode.
-            Some(_) if matches!(bytes, [b'0', b'0'..=b'9', ..]) && !cell.contains(',') => {
+            Some(_)
+                if matches!(bytes, [b'0', b'0'..=b'9', ..]) && Decimal::parse(bytes).is_ok() =>
+            {
                 quoted(cell)
             }
             Some(number) => number.to_string(),

@@ -1,5 +1,6 @@
 //! The rules of one part, with a journal and outputs in memory.
 
+mod agreement;
 mod analysis;
 mod pauses;
 mod simulation;

@@ -20,6 +20,9 @@ pub struct FormFlags {
     /// Line of the header, from 1 [default: the first with the named columns]
     #[arg(long, value_name = "LINE", value_parser = typed::number::<u32>)]
     header_line: Option<u32>,
+    /// First words of the row above which the table ends [default: a rule above footnotes]
+    #[arg(long, value_name = "WORDS", allow_hyphen_values = true)]
+    end_at: Option<String>,
     /// Names of all columns of a table without a header, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     columns: Vec<String>,
@@ -88,6 +91,7 @@ impl FormFlags {
             Quoting::None => aether_tables::Quoting::None,
         });
         hints.header_line = self.header_line;
+        hints.end_at.clone_from(&self.end_at);
         hints.columns.clone_from(&self.columns);
         hints.decimal = self.decimal.map(|mark| match mark {
             Decimal::Point => aether_tables::Decimal::Point,

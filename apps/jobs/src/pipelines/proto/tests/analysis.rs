@@ -8,7 +8,10 @@ fn minutes() -> Pipeline {
 }
 
 /// Sends messages, with a recovery after each, and closes all windows.
-fn outcome(pipeline: &Pipeline, messages: impl IntoIterator<Item = impl Into<Vec<u8>>>) -> Run {
+pub(super) fn outcome(
+    pipeline: &Pipeline,
+    messages: impl IntoIterator<Item = impl Into<Vec<u8>>>,
+) -> Run {
     let mut run = Run::new(pipeline);
     for message in messages {
         run.send(message);
@@ -137,7 +140,7 @@ fn a_table_is_read_or_rejected_with_the_flag_that_it_needs() {
     }
     for (table, flag) in [
         (&b"key;value\na;1.200"[..], "--decimal"),
-        (b"key,value\na,1.200\na,\"1.200,50\"", "--decimal comma"),
+        (b"key,value\na,\"1,200\"", "--decimal comma"),
         (b"key,value\n\xe9,1", "--encoding"),
         (b"a,1", "--columns"),
         (b"a,1,x\nkey,value,note\na,1,x", "--header-line"),

@@ -138,7 +138,8 @@ impl Source {
         let mut text = Text::copy(from, options.hints.encoding)?;
         let describes_rows = options.hints.describes_rows();
         if describes_rows && format == Some(Format::Jsonl) {
-            let why = "--separator, --quoting, --header-line and --columns need --format csv";
+            let why =
+                "--separator, --quoting, --header-line, --end-at and --columns need --format csv";
             return Err(Error::InvalidHint(why.into()));
         }
         if format != Some(Format::Csv) && !describes_rows {
