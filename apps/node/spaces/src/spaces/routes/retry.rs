@@ -13,8 +13,8 @@ use futures::FutureExt as _;
 
 use super::{blocking, value::AnyJson};
 
-/// Removes the keys from a batch that have changed after a position. A checkpoint, a compaction or a
-/// restore may have hidden changes. The other keys then stay, unless the batch `must_be_sure`.
+/// Removes the keys from a batch that have changed after a position. A compaction or a restore may
+/// have hidden changes. The other keys then stay, unless the batch `must_be_sure`.
 pub(super) async fn skip_changed(
     map: &Map<String, AnyJson>,
     after: u64,
