@@ -3,7 +3,7 @@
 //! A seed draws a plan: how many nodes keep what, how they found it, which faults strike, and which
 //! of the guides' procedures an operator carries out. Real processes then go through that plan,
 //! while a client at each node writes and reads. Only public commands and HTTP are used, so any
-//! release can be tried. The laws must hold:
+//! release can be tried. These laws must hold:
 //!
 //! - *Kept*: what a node has shown or acknowledged stays true, unless the operator has accepted a
 //!   loss. Even then, what a surviving disk has shown stays true. History outlives machines.
