@@ -139,10 +139,18 @@ def type_page(path, show):
     return None
 
 
-def pages_of_turn(pages: list[Path], turn: int, also: list[Path]) -> list[Path]:
-    """Returns the pages that need no testnet, this turn's share of the others, and `also`."""
+def has_new_examples(page: Path, commit: str) -> bool:
+    """Whether a page is typed otherwise than at a commit. Without a commit, every page is."""
+    show = ["git", "-C", ROOT, "show", f"{commit}:{page.resolve().relative_to(ROOT).as_posix()}"]
+    before = subprocess.run(show, capture_output=True, text=True, check=False).stdout
+    return not commit or script(before) != script(page.read_text())
+
+
+def pages_of_turn(pages: list[Path], turn: int, since: str | None) -> list[Path]:
+    """Returns the pages that need no testnet, this turn's share of the others, and changed ones."""
     slow = [page for page in pages if page.name != "README.md" and TESTNET.search(page.read_text())]
-    wanted = slow[turn % TURNS :: TURNS] + [page.resolve() for page in also]
+    changed = [page for page in slow if since is not None and has_new_examples(page, since)]
+    wanted = slow[turn % TURNS :: TURNS] + changed
     chosen = [page for page in slow if page in wanted]
     print(f"turn {turn}: typing {len(chosen)} of the {len(slow)} pages that need a testnet")
     return [page for page in pages if page in chosen or page not in slow]
@@ -151,13 +159,13 @@ def pages_of_turn(pages: list[Path], turn: int, also: list[Path]) -> list[Path]:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turn", type=int)
-    parser.add_argument("--also", type=Path, nargs="*", default=[], help="pages to add to the turn")
+    parser.add_argument("--since", help="add the pages whose examples differ from this commit's")
     parser.add_argument("--show", action="store_true", help="print what the examples print")
     parser.add_argument("pages", type=Path, nargs="*")
     arguments = parser.parse_args()
     pages = arguments.pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
     if arguments.turn is not None:
-        pages = pages_of_turn(pages, arguments.turn, arguments.also)
+        pages = pages_of_turn(pages, arguments.turn, arguments.since)
     failures = 0
     with ThreadPoolExecutor(2) as pool:
         problems = pool.map(lambda page: type_page(page, arguments.show), pages)

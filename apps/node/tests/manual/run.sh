@@ -2,7 +2,7 @@
 # Types the examples of the README and docs/ against a testnet: run.sh [--turn N] [--show] [PAGE...]
 #
 # Starting a testnet is most of a page's time. With --turn, the README and the pages that need none
-# are typed, and every eighth of the others. `--also PAGE...` adds pages to the turn.
+# are typed, and every eighth of the others. `--since COMMIT` adds those with other examples.
 #
 # Needs Python 3.11 with venv, npm, curl, jq, etcdctl, openssl, iproute2 and user namespaces; exits
 # with 77 if the last are missing. The examples use the default ports, so each page has a network of
