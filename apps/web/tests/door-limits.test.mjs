@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { connect } from "node:net";
 import { test } from "node:test";
 
 import { signUp, visit } from "./crowd.mjs";
@@ -63,6 +64,30 @@ test("a public door", async (t) => {
     assert.equal(await usedBy("ada"), used);
     await ada.call("POST", "maps/m", { remove: answers.map((_, index) => `${index}`) });
     assert.equal(await usedBy("ada"), 0);
+  });
+
+  await t.test("gives the room back when an upload breaks off", async (t) => {
+    const { token } = await join(t, "bob");
+    const socket = connect(new URL(origin).port, "127.0.0.1");
+    const headers = `host: ${address}\r\nauthorization: Bearer ${token}\r\ncontent-length: 5000`;
+    socket.write(`PUT /_aether/attachments/s/cut HTTP/1.1\r\n${headers}\r\n\r\nthe start`);
+    await eventually(async () => (await usedBy("bob")) > 0);
+    socket.resetAndDestroy();
+    await eventually(async () => (await usedBy("bob")) === 0);
+  });
+
+  await t.test("gives the room back when a page closes during its writes", async (t) => {
+    const cy = await join(t, "cy");
+    await cy.call("PUT", "maps/m/cy", 1);
+    const used = await usedBy("cy");
+    for (let round = 0; round < 20; round++) {
+      const page = await visit(t, origin, 1, cy.token);
+      // The node skips this key, since it has changed.
+      page.call("POST", "maps/m?unless_changed_after=0", { put: { cy: "x".repeat(100) } });
+      page.socket.close();
+      await once(page.socket, "close");
+    }
+    await eventually(async () => (await usedBy("cy")) === used);
   });
 
   await t.test("removes a visitor with what they wrote, and nothing else", async (t) => {

@@ -1,4 +1,5 @@
-//! An author learns soon that a new replica holds its entries, whichever peer has delivered them.
+//! What a replica learns of its peers soon, however messages and writes cross: that they hold its
+//! entries, and that a comparison has ended.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -65,7 +66,8 @@ impl Network {
     }
 
     fn connect(&mut self, one: u8, other: u8) {
-        let (one, other) = (key(one).public(), key(other).public());
+        let one = key(one).public();
+        let other = key(other).public();
         let opens: bool = self.rng.random();
         self.handle(one, Input::Connected { peer: other, opens });
         self.handle(other, Input::Connected { peer: one, opens: !opens });
@@ -158,7 +160,8 @@ fn a_new_replica_confirms_entries_that_another_peer_has_delivered() {
 
 #[test]
 fn pushed_entries_need_no_further_comparison() {
-    let (author, relay) = (key(AUTHOR).public(), key(RELAY).public());
+    let author = key(AUTHOR).public();
+    let relay = key(RELAY).public();
     for seed in 0..50 {
         let mut network = Network::new(seed);
         network.connect(AUTHOR, RELAY);

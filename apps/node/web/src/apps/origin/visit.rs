@@ -19,6 +19,7 @@ use crate::apps::{forbidden, grants::Target, registry::Record, urls::Pattern};
 /// The most links that a browser collects.
 const MAX_TOKENS: usize = 64;
 
+#[derive(Clone)]
 pub(super) struct Visit {
     pub(super) origins: Arc<Origins>,
     pub(super) app: String,

@@ -153,7 +153,15 @@ async fn read_sizes(
 
 /// Calls a route that the caller's grants allow.
 pub(super) async fn call(visit: &Visit, who: Who, request: Request) -> Response {
-    Box::pin(try_call(visit, who, request)).await.into_response()
+    let is_charged = matches!(who, Who::SignedUp(_)) && matches!(place_of(&request), Ok(Some(_)));
+    let visit = visit.clone();
+    let called = Box::pin(async move { try_call(&visit, who, request).await.into_response() });
+    if !is_charged {
+        return called.await;
+    }
+    #[expect(clippy::disallowed_methods, reason = "it settles the charge if the page has gone")]
+    let task = aether_task::spawn(called);
+    task.await.map_err(Problem::busy).into_response()
 }
 
 async fn try_call(visit: &Visit, who: Who, request: Request) -> Result<Response, Problem> {
@@ -190,8 +198,8 @@ async fn try_call(visit: &Visit, who: Who, request: Request) -> Result<Response,
     }
 }
 
-/// Charges a visitor the most that a write can add, and afterwards what it did add. So a write that
-/// is cut short never leaves more than was charged.
+/// Charges a visitor the most that a write can add, and afterwards what it did add. So a crash
+/// never leaves more than was charged.
 async fn within_quota(
     visit: &Visit,
     visitor: &str,
