@@ -16,6 +16,18 @@
 # Needs Linux with cargo, git, binutils and Python 3.11 with venv; dpkg-deb for `deb`; for `image`,
 # what image/build.sh names; for Windows, Debian's MinGW. It installs its other tools in
 # target/tools: Zig by pip, and by micromamba Helm and the standard libraries that rustup lacks.
+#
+# For Windows that is gcc-mingw-w64-x86-64-win32 and nasm, which it installs if it runs as root, and
+# mingw-w64-common for a licence text. macOS needs no SDK: the program is linked against generated
+# stubs of Apple's libraries, and signed ad hoc. The program writes its own man pages, so a Linux
+# `tarball` or `deb` for another architecture also needs the program for this machine's. With
+# --program, packages for Linux ask for the glibc that this program needs.
+#
+# The profile dist optimizes the whole program (fat LTO). That takes much more time and memory than
+# the profile release of `cargo install`, and the last step shows no progress.
+#
+# Each package with the program has THIRD-PARTY-LICENSES. The npm package aether-node is a launcher
+# without an install script, and a package for each platform holds the program.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022

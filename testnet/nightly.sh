@@ -62,6 +62,11 @@
 # Outcomes are added to target/nightly/record.tsv, or to the file that NIGHTLY_RECORD names.
 # A check that leaves something out fails, unless testnet/checks/review.sh allows that.
 # Status: 0 if a check has passed and none has failed.
+#
+# A check that has failed runs again with the same seed, until it passes. One that is cut off when
+# the time is up keeps its turn, and fails if it then takes a whole round. A run with sizes of your
+# own doesn't count as a check's turn. A full run builds with the profile release, because 25
+# unoptimized nodes overload a small machine.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 source testnet/nightly/attempt.sh

@@ -9,6 +9,11 @@
 # Rust goes through Clippy, the C of dependencies through Zig; nothing is linked or run. It needs
 # micromamba and python3, by which it installs its toolchains in target/systems. AETHER_CRATES names
 # packages to check instead: without their tests, and for WebAssembly only if that target is named.
+#
+# On Windows itself, `cargo test` skips what needs a shell, Unix tools, file modes, symbolic links,
+# or a signal other than a kill. That includes graceful stops, reloads and the program's tests of
+# `repair`. Windows and macOS skip what needs /proc, /dev/full, namespaces or several loopback
+# addresses, and the runs of the lab, the benchmarks and chaos.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -1,4 +1,9 @@
 //! A running member of a group: its handle, and the task that drives it.
+//!
+//! On a slow link, a member sends only about a second's worth of commands ahead of its votes, and
+//! further commands wait. A leader's time limit follows the duration of recent blocks, and grows
+//! while a slow message is arriving. The submitter of a command above 1 MiB must upload it once for
+//! each other validator.
 
 pub(crate) mod barrier;
 pub(crate) mod elections;

@@ -1,5 +1,8 @@
 #!/bin/bash
 # The Compose file's three nodes keep a store through the loss of one, with its volume.
+#
+# Like image.sh, this needs root to make namespaces, and AETHER_PODMAN_USER to name the user who
+# runs podman. It uses one shared network with fixed names, not a bridge.
 # shellcheck source=deploy/tests/containers/shared.sh
 . "$(dirname "$0")/containers/shared.sh"
 need docker-compose podman-compose openssl curl

@@ -6,6 +6,9 @@
 # test. It installs the tools that come from PyPI and conda-forge. It exits with 77 if a test lacked
 # its tools or rights, and none failed.
 # With `packages` it only runs the quick tests, and neither installs nor lints.
+#
+# Not tested: Yarn and pnpm; installing the packages for ARM, whose program has run only under QEMU;
+# running the packages for Windows and macOS, for which no optimized program has been built.
 # shellcheck source=deploy/tests/common.sh
 source "$(dirname "$0")/common.sh"
 [[ $* == @(|all|packages) ]] || fail "usage: run.sh [all | packages]"

@@ -14,6 +14,14 @@
 //! assert!(budget.reserve(600).is_ok());
 //! # Ok::<(), aether_mesh::memory::Exhausted>(())
 //! ```
+//!
+//! Other buffers are sized by the limit too:
+//!
+//! - The responses of a store's writes take half the size of the budget while the writes are
+//!   applied, and the watches of the etcd-compatible API a quarter.
+//! - The storage engine's cache takes 1/32 of the limit, up to 16 MiB, and the write buffer of each
+//!   keyspace 1/128, up to 8 MiB.
+//! - The log that a Raft group keeps for a member that catches up takes an eighth, up to 256 MiB.
 
 mod system;
 

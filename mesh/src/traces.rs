@@ -34,6 +34,19 @@
 //! still passes its parent's context on.
 //!
 //! **Logs.** The scope of a recorded trace is also a `tracing` span, with the field `trace_id`.
+//!
+//! **Passing a context on.**
+//!
+//! - To continue a request's trace, use `Span::remote(Trace::parse(header), kind, name)`, or
+//!   `Span::visitor` if anybody can send the header.
+//! - `traces::current()` formats as a `traceparent` header.
+//! - `traces::scope(traces::current(), work)` keeps the context in a spawned task.
+//! - With another tracing library and no sink, use `traces::scope(Trace::parse(header), work)`
+//!   going in, and `traces::current()` in handlers.
+//! - `Topic::traced` passes the context to subscribers, who call `Subscription::trace`. It takes 36
+//!   bytes of CBOR tags before the value, which a `Topic<String>` skips. It is left out if it would
+//!   push the message over 64 KiB or 16 MiB.
+//! - `Task::trace` and `Message::trace` give the trace of a task or a stream's message.
 
 pub(crate) mod proto;
 

@@ -11,6 +11,8 @@
 #
 # Wine 8 lacks socket options that QUIC needs, so the nodes run on TCP. AETHER_EXE names a program
 # for Windows, and AETHER_BUILT a folder with one for Linux, that are built already.
+#
+# Wine can't replace a file that is open, so the store's test of a backup during writes is left out.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/../compat/common.sh"
 here=$root/testnet/wine

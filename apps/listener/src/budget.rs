@@ -3,6 +3,9 @@
 //! The budget is the open file limit minus a reserve. The reserve is half of the limit, but at most
 //! 2,048. Half of the budget is split equally among the listeners, so that a flood of connections
 //! to one listener doesn't starve another. The other half is first come, first served.
+//!
+//! A connection counts as one file, or as two at the HTTP API and the edge. Each further concurrent
+//! request on an edge's connection counts as one more.
 
 use std::{
     collections::BTreeMap,

@@ -3,6 +3,8 @@
 #
 # Needs Node.js 20.19 with npm, Chromium, Firefox, `openssl` and cargo. Exits with 77 if one of the
 # first three is missing. AETHER_BUILT names a folder with an `aether` that is built already.
+#
+# With PICTURES=1, the tests write the manual's screenshots.
 set -euo pipefail
 if ! { command -v npm && command -v chromium && command -v firefox-esr firefox; } >/dev/null; then
     "$(dirname "$0")/../../../testnet/checks/omit.sh" judges/web \

@@ -6,6 +6,10 @@
 //! It is never told of relayed connections. It has no handler on those, but libp2p-relay 0.22 sends
 //! each change of its status to all connections that it knows. The task of a relayed one then
 //! panics. The swarm doesn't notice, so the peer would stay connected, and nothing would reach it.
+//!
+//! A node has one reservation at each relay, and tries the relay's addresses in turn. Reservations
+//! expire by date, so a node whose clock is over an hour ahead of its relay's gets none. One peer
+//! may have 64 relayed connections.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -9,6 +9,11 @@
 //! and the first protocol. After [`authenticate`](libp2p::core::transport::upgrade::Builder), the
 //! remote peer id is known. In a closed mesh, the capability [exchange] runs next on every
 //! transport, and admits or refuses the peer before any protocol sees it.
+//!
+//! QUIC uses TLS 1.3 with `ChaCha20`, and CUBIC. TCP uses TLS 1.3 with AES-GCM if both processors
+//! have it, or else `ChaCha20`, and Noise with a peer that lacks TLS. On Linux it asks for BBR
+//! where the system's default is CUBIC or Reno. The presets `local` and `lan` use QUIC if TCP fails
+//! or takes a second.
 
 mod close_timeout;
 mod delay;

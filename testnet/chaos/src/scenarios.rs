@@ -1,4 +1,21 @@
 //! Runs with fixed steps. Each prints measurements, and fails at an error or a wrong measurement.
+//!
+//! These scripts build the programs first, and then run a scenario:
+//!
+//! - `testnet/run.sh --stages NAME` runs `store`, `outage`, `shards`, `queue` and `kills`.
+//! - `apps/node/tests/disks.sh` runs `disks`, and `apps/kv/tests/disks.sh` runs `store-disks`.
+//! - `apps/node/tests/edge-hosts.sh` runs `edge-hosts`.
+//! - `testnet/compat/upgrade.sh` runs `upgrade`.
+//!
+//! In `store`, `outage` and `shards`, each key's history of 1,000 operations must be linearizable,
+//! and no lease may end before its time to live. In `queue`, each history has 60 tasks and 60
+//! messages. Nothing may be lost or stored twice, and no task may have two results. These four have
+//! up to four members, which listen for QUIC and TCP and use the host's disk. With
+//! `AETHER_CLOCK_JUMPS=1` their wall clocks jump, to at most 20 minutes off.
+//!
+//! A partition isolates a voter, cuts its link to one other voter, or drops its packets in one
+//! direction. Clients still reach every member. In `store` and `queue`, every seventh partition
+//! lasts 20 seconds, so that connections time out.
 
 mod disks;
 mod edge_hosts;

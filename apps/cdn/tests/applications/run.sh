@@ -15,6 +15,9 @@
 # AETHER_BUILT names a folder with an `aether` that is built already. APPLICATIONS_CACHE names a
 # folder in which what comes from PyPI and conda-forge stays installed for the next run.
 # APPLICATIONS_WAYS=bare,edge,https,three chooses among the ways.
+#
+# `all` also needs micromamba, git, and these packages of Debian: nginx-light ffmpeg php-cli php-fpm
+# dokuwiki wordpress wordpress-theme-twentytwentythree mariadb-server-core mariadb-client-core
 # shellcheck source-path=SCRIPTDIR
 here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../../../../testnet/compat/common.sh"

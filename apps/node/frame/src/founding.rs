@@ -3,6 +3,23 @@
 //! Each feature [adds](Founding::add) its resources. `proto.rs` decides what to do with one,
 //! `entry.rs` does it, `exchange.rs` asks the other nodes, `rounds.rs` repeats that, and
 //! `notice.rs` words the result.
+//!
+//! Members compare `members`, `spaces`, the secrets, and each name, balance and chain id, about
+//! every ten seconds. A node joins a ledger or chain that its settings don't describe only if most
+//! members hold it. A node that waits for the others to list a new name is unready for ten seconds,
+//! and then counts as ready for everything else. A node that lacks one of its copies, as after a
+//! repair, is not ready until it has rejoined, and never founds an empty replacement. An edge that
+//! starts empty serves its own `cdn.origin` until it meets the others, and never replaces their
+//! source.
+//!
+//! The sample secret founds no store, map, broker, group, ledger or chain, and neither do keys that
+//! derive from it. What was already founded with it goes on. Spaces and sites still open, because a
+//! node can't tell a new one from an existing one.
+//!
+//! An only member with an empty folder can't know whether it is new. If other nodes can find it,
+//! through a fixed port, seeds or mDNS, it listens for seven seconds and joins what any node of the
+//! cluster holds. With seeds, that time begins when it has reached a peer. Otherwise it founds
+//! anew. When it meets the earlier copy, it stops the new one, unless another node has joined that.
 
 mod entry;
 mod exchange;

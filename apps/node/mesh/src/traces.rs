@@ -2,6 +2,18 @@
 //!
 //! The libraries record their own spans through [`aether_mesh::traces`]. Without an endpoint
 //! nothing is recorded, but contexts are still passed on.
+//!
+//! # The spans of a node
+//!
+//! - A route of the HTTP API, such as `GET /v1/status`, and a method such as `etcd Put`. They end
+//!   when the response begins.
+//! - `edge GET` for a visitor's request, with `origin GET` for a miss and `edge lookup` on both
+//!   edges.
+//! - `SERVICE/ENDPOINT`, on the caller and on the instance. One client span covers all attempts.
+//! - `kv read` and `kv write`, and `raft submit` and `group submit` until the command is applied.
+//! - `push QUEUE`, and `process QUEUE` for one attempt of a Rust `Worker`.
+//! - `push QUEUE`, `publish STREAM` and `request SERVICE.ENDPOINT` through NATS.
+//! - `publish TOPIC`, and `receive TOPIC` for each subscriber of the API.
 
 pub mod config;
 mod exporter;

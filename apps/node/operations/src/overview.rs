@@ -11,6 +11,13 @@
 //! | `task.rs` | asks the nodes, and owns the state of the next three |
 //! | `cache.rs`, `roll.rs`, `history.rs` | their answers, the known nodes, and the events |
 //! | `view.rs`, `links.rs`, `problems.rs` | pure functions from that state to the overview |
+//!
+//! All callers share the answers. A condition or concern of a replica counts as one problem,
+//! however many nodes report it, and so do findings that differ only in their figures. New leaders,
+//! and problems that begin and end, are noticed only while somebody is looking.
+//!
+//! A one-way cut is found by comparing how long each end has been silent. To a node at one end, a
+//! delay of several seconds looks the same, and so does a two-way cut that other nodes don't share.
 
 mod allowed;
 mod cache;

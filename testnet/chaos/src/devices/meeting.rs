@@ -1,4 +1,12 @@
 //! The laws, which must hold once all devices are awake and have stopped writing.
+//!
+//! Within 90 seconds:
+//!
+//! - *Kept*: each remaining member has every acknowledged write. A restore may lose what was
+//!   neither saved nor known to be on another device. An expulsion may lose what no remaining
+//!   writer had, and more beside the last release.
+//! - *Same*: the remaining members have the same entries, maps and text, and no feed has forked.
+//! - *Honest*: no member's write is refused. The expelled device refuses writes, and says why.
 
 use anyhow::{Context as _, Result, ensure};
 

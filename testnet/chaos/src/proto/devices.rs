@@ -2,6 +2,10 @@
 //!
 //! A plan has an expulsion and a restore, in either order, amid devices that come and go. Every
 //! device that is awake writes before each step. In the end all are upgraded, and meet.
+//!
+//! With `--private`, the space is private and has a keeper. In the end all devices are lost, and
+//! the recovery words must bring everything back. No seed migrates or deletes a document, or sleeps
+//! for more than seconds.
 
 pub(crate) mod promises;
 

@@ -2,6 +2,11 @@
 //!
 //! A plan has rounds. A round's steps overlap, then all faults end, and the site must become calm
 //! before the next round. No round destroys every copy of a setting, unless there is only one edge.
+//!
+//! There are one to five edges, which are also the site's name servers, and have each other's
+//! addresses as seeds. While a cut lasts, an edge that starts reaches no other. Four visitors
+//! follow DNS, verify certificates, and speak HTTP/1.0 over IPv4. No seed has partners, several
+//! sites, wrong clocks or an earlier release.
 
 pub(crate) mod facts;
 pub(crate) mod laws;

@@ -3,6 +3,25 @@
 //! Each seed turns on only some kinds of fault, so that rare combinations of those come up often.
 //! No plan destroys every copy of the data. Half of the plans begin with old data, and some of
 //! those replace every machine first.
+//!
+//! - *The setting* has one to seven nodes, which found by ticket, by elections from one validator,
+//!   or by settings that may differ at first. Some may only follow, and one may run the last
+//!   release. About one seed in four has links of 1, 2 or 10 Mbit/s. A ledger may have fees, and
+//!   may choose its validators by stake.
+//! - *The faults* come up to three at once: kills, pauses, cuts, wrong clocks, flipped bits, a key
+//!   that runs twice, and disks that fill up, are lost, or return from a backup or a plain copy.
+//! - *The operator* drains, restarts, upgrades, adds, removes and replaces nodes, restores a store,
+//!   schedules rules that no release has, and expels a staked validator that has vanished. Commands
+//!   are sometimes repeated or interrupted.
+//!
+//! # What the seeds leave out
+//!
+//! Seeds with a node of the last release only kill, pause and cut, and repeat requests unchanged. A
+//! voter's key runs twice only among four or more voters, and never in a map with one copy of each
+//! shard. Nodes talk by TCP and keep their disks in memory. A kill loses no unsynced write. Old
+//! data moves over no link below 10 Mbit/s, and only one shard of a map gets old. Every stake is
+//! one coin. Exports and a proof are checked only in the end, at two nodes. The words of `doctor`
+//! aren't compared with the fault.
 
 use std::{collections::BTreeSet, fmt};
 

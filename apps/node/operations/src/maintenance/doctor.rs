@@ -1,4 +1,14 @@
 //! `aether doctor`.
+//!
+//! Each feature has its own findings, mostly in its `doctor.rs`. The disk is a problem below 256
+//! MiB of free space, where jobs fail, and gets advice below 1 GiB. The quota of a store, the
+//! broker or pinned blobs is a problem at 15/16. A queue is a problem if tasks wait and it has had
+//! no worker for ten seconds, or its idle workers have taken none for a minute.
+//!
+//! The node asks the members of each store, map and broker, so a member that is down delays the
+//! answer by two seconds. A peer's word that this node is a member has no proof. In a closed mesh
+//! it takes the role `writer`, and in an open mesh with the preset `internet` it doesn't affect
+//! readiness.
 
 use std::{io, path::PathBuf, time::Duration};
 

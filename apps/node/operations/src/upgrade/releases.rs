@@ -3,6 +3,38 @@
 //! **Whoever changes what is stored updates this file.** Tests fail if the version of the store or
 //! of the blobs differs from [`CURRENT`], or if a setting is added without a word here. Anything
 //! else that the last release can't read belongs in its `lacks_kinds` or `avoid`.
+//!
+//! # Going back to 585bb69
+//!
+//! That release begins a new feed in each space. Until the next upgrade, it doesn't send the
+//! transactions that were waiting, or serve a chain's state that was kept for longer. The check
+//! sees a strict ledger, or a chain of rules 2, from about a second after it has started or got
+//! those rules.
+//!
+//! # Beside a node of 585bb69
+//!
+//! - It needs a topic for each space's presence. Such topics take at most a third of
+//!   `limits.max_topics`. It imports only the entries of an archive with files, and doesn't show an
+//!   expelled node the proof of its removal.
+//! - It hides a document's edits from the first one that a page made in a free or restored lane.
+//!   Its pages get no snapshots or authors, and their added fields may hide each other. Their
+//!   unsent edits may be rewritten after the upgrade. Its documents have no recorded template, so
+//!   opening one with another template may only warn.
+//! - An upgraded owner's node can't tell a copy of its folder until it has written to the space.
+//! - If a governor schedules new rules, the member stops before their block. It goes on once it is
+//!   upgraded, also if no program has that version. It ignores a ticket's checkpoint.
+//! - A read barrier costs a block if a quorum needs such validators. A follower that links only to
+//!   them is `CutOff`, but stays available.
+//! - Such a validator sends no reports. It counts as voting until it has been silent for 15
+//!   seconds, or the group has waited ten seconds for votes.
+//! - Members of a store or broker aren't compared until their upgrade. A slow write may be sent
+//!   twice, or cause an election.
+//! - Such an edge reports no obstacles, and is named in DNS as soon as it has a source.
+//!
+//! # Beside a node of a1b1ee6
+//!
+//! An edge hears of no writes. Under such a leader, a store's members show as `state unknown`. A
+//! Rust program can't decode traced messages into a type that takes any value.
 
 use std::fmt;
 

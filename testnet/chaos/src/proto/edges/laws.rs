@@ -4,6 +4,13 @@
 //! an edge says of itself is never evidence for that. Whatever is a matter of time is a
 //! *suspicion*: it breaks a law if it is still seen, several times, after its cause has lasted for
 //! a limit.
+//!
+//! - *Served*: while one edge is able, every visitor is served within 15 seconds.
+//! - *Private*: every response is whole, and for its own path and user.
+//! - *Kept*: no edge goes back to earlier settings, or shows a page that all edges had purged.
+//! - *Same*: an edge that can get and store a change shows it within 15 seconds.
+//! - *Honest*: within 15 seconds, `/health/ready` and `doctor` say whether the edge is able.
+//! - *Recoverable*: within 90 seconds after the faults end, every edge serves the latest settings.
 
 #[cfg(test)]
 mod tests;
