@@ -1,4 +1,7 @@
 // Ranges of maps, and the status of maps and ranges. AETHER_POSTS sets the size of the large map.
+//
+// With the connection and one write, 20 posts of 100 letters and their authors cost 12.9 kB at
+// first and 8.0 kB after a reload, whether the map has 500 posts or 50,000.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -3,6 +3,9 @@
 // silent. Bytes are counted in both directions, from the first request on.
 //
 // AETHER_BUILT=../../target/release node tests/opening.bench.mjs
+//
+// With a debug build on two busy cores, a first opening took 10.5 kB, and 17.5 to 29.9 kB through
+// the adapter. A stored copy opened in 0.11 to 0.18 s, and the whole reload took 0.85 to 0.96 s.
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,8 @@
 //! Listing and watching the maps and documents of a space.
+//!
+//! A map is listed with its first put, unless its name starts with `aether` and a blank. A document
+//! is listed once its first edit is durable, or by `Document::create`. Sets, counters and registers
+//! aren't listed.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -1,4 +1,9 @@
 //! Deleting documents. The [directory] describes what is stored.
+//!
+//! A deletion also takes the edits of a node that believed that it was beginning a new document.
+//! Nodes that reuse the name concurrently share the next document. A deleted document returns if
+//! its deletion is revoked. If the name was used again meanwhile, it opens the earlier document,
+//! with a warning, and `Space::documents_named` opens both.
 
 use aether_store::ReadError;
 

@@ -1,4 +1,7 @@
 //! Finding documents by name, whatever their templates.
+//!
+//! Untyped calls such as `view` and `change` work even if the name has another version of the
+//! template. `Document::create` gives a name such a second template on purpose.
 
 use std::sync::{LazyLock, PoisonError};
 

@@ -1,4 +1,7 @@
 //! Continuing a document under its name, without its history.
+//!
+//! If two nodes renew a document at once, all nodes open the same one of the two, and warn of the
+//! other. The next renewal moves that one to the trash.
 
 use aether_store::ReadError;
 use futures::future::BoxFuture;

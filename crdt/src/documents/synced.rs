@@ -1,4 +1,8 @@
 //! Waiting until other nodes hold this node's writes, including the edits of open documents.
+//!
+//! Peers take a write that was made while this node's clock was ahead only once its time has come.
+//! Until then, a wait ends with `SyncError::Postdated` when all other writes have arrived.
+//! Repeating such a write or grant makes it arrive now.
 
 use tokio::sync::oneshot;
 

@@ -3,6 +3,11 @@
 //! An expulsion voids, for good, all of the device's entries that its signer lacks. On a replica
 //! that is new or was long offline, that may be the whole space. So unless a user forces it, a node
 //! expels a device only right after it has caught up: with a keeper, or without any, with a member.
+//!
+//! Until it has caught up, a node only signs a *bar*, which keeps other admins from admitting the
+//! device because of an older card. Admins sign removals in feeds without content, so that a full
+//! keeper takes them. While a removed device is still an admin of a person's own space, that
+//! person's devices refuse to write there.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,13 @@
 //! The members and the status of a space, as reported to users.
+//!
+//! To learn why a node lacks entries, compare its sync state with that of a node that has them:
+//!
+//! - If `peers` has no node that holds the entries, the replicas aren't connected.
+//! - If the node has no `role`, or the sender lists it without `may_read`, it may not read the
+//!   space.
+//! - If the sender lists it with `has_rejected_early`, the entries are dated ahead of its clock.
+//! - If it has `has_failed`, its disk has failed.
+//! - If the sender lists it with `unacknowledged` above 0, the entries are on their way.
 
 use aether_core::PublicKey;
 use aether_mesh::{PeerId, identity};

@@ -1,5 +1,8 @@
 //! Making [checkpoints](crate::proto::checkpoint), unasked or on request, and saying what a space
 //! holds.
+//!
+//! An unasked checkpoint spares the newest 2 MiB of entries, unless they are older than an hour. In
+//! the spaces of clusters, sites and apps, whose key all members have, any member makes one.
 
 use std::{
     sync::{Arc, MutexGuard, PoisonError, Weak},

@@ -1,5 +1,9 @@
 // The rare steps that take changes out of a replica. Each runs in the replica's turn, in one tab at
 // a time, and on all that is stored.
+//
+// Unsent changes are rewritten if their lane was used twice, as by a copy of the browser's profile,
+// or if they were made offline in a new document with the name of a deleted one. Editors follow a
+// rewrite, but heads, cursors and object ids from the rewritten changes become invalid.
 
 import * as A from "@automerge/automerge/slim";
 

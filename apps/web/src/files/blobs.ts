@@ -1,3 +1,6 @@
+// Blobs of the node and of a space, which have the same ids. A space's are its files `blobs/HASH`.
+// Any writer can replace such a file, so `get` checks the hash.
+
 import { blake3 } from "@noble/hashes/blake3.js";
 
 import { request } from "../connection.js";

@@ -1,5 +1,16 @@
 // Compares the kept writes with the node: forgets those that were replaced, and replays those that
 // were lost, unless that might bring back a deleted key.
+//
+// Of two lost writes, the later one by the nodes' clocks wins, whichever browser returns first. A
+// write is listed in `node.lost` instead of being replayed in these cases:
+//
+// - The node lacks the key, so the write may have been deleted before the restore.
+// - Another node of the space is away, and may have the write or its replacement. The write is
+//   judged again when a peer brings it, or all nodes have connected.
+// - The browser now has another user, or the user may not write. The write is judged again when its
+//   author can write.
+// - The write was revoked, its first answer was lost, the space was compacted since, or there is no
+//   room for the write.
 
 import { live, type Live } from "../live.js";
 import { INVALID, mapPath, type Outbox } from "../outbox.js";

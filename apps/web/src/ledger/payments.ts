@@ -3,6 +3,11 @@
 // A transaction is stored before it is sent. From then on only those bytes are sent, by whichever
 // tab is open, and the ledger applies them at most once. A payment is signed again only after a
 // proof that its transaction can't take effect, and only before the app has learned that one's id.
+//
+// So with a signer, `pay` returns when the payment has its outcome. It returns earlier if the
+// connection breaks, if the node refuses the payment, or after ten seconds without a decision. A
+// payment that loses its nonce after that is `refused`. Outside a page, payments resume after a
+// restart only with a `storage` that keeps BigInts and byte arrays, as `v8.serialize` does.
 
 import type { Context } from "../types.js";
 import { localId, toHex, within } from "../util.js";

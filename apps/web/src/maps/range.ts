@@ -1,5 +1,7 @@
 // A copy of the first keys of a span. It holds one key more than it shows, to tell whether more
 // follow. Each connection reads it anew, which costs the same however much the map has changed.
+//
+// While a range is watched, the page receives each change to the map, also outside the range.
 
 import { mapPath, type Place } from "../outbox.js";
 import type { ClientContext } from "../session.js";

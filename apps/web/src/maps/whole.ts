@@ -1,4 +1,8 @@
 // A copy of all of a map. It is stored as one row for each key, with a cursor.
+//
+// A reload or a reconnection fetches only what has changed. It fetches the whole map if the node
+// has restarted or rebuilt the space's maps, or if more than 4 MiB of the map or 20,000 entries of
+// the space are new.
 
 import { mapPath, type Place } from "../outbox.js";
 import type { ClientContext } from "../session.js";

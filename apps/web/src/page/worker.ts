@@ -1,4 +1,7 @@
 // The page's side of the service worker in pages/worker.ts. Pages without HTTPS have none.
+//
+// If an app's own worker stores pages, those keep their old content security policy after a grant
+// of an origin changes, until that worker fetches them again.
 
 import { within } from "../util.js";
 

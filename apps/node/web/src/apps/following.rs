@@ -3,6 +3,10 @@
 //! A node opens a stream, and sends its [proof](Series::proof) and the number of its release (8).
 //! The other answers with its ticket if that is later, and with an empty frame if it isn't. It
 //! closes the stream if it doesn't have the link.
+//!
+//! A follower serves its present release until the user has granted what a later one newly asks
+//! for. The same holds if a release brings another space under a name that is already granted.
+//! Accepting switches to that space, and copies nothing.
 
 use std::{sync::Arc, time::Duration};
 

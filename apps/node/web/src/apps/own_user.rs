@@ -1,4 +1,8 @@
 //! The node's own user, who [keeps their id](user_ids) when they create a person.
+//!
+//! A user's id is their person's id. If the node had an app before the person was created on it,
+//! the user keeps that node's id instead. Their other devices take it once they share an app's
+//! space with that node. A node that joins an existing person takes that person's id.
 
 use aether_crdt::Space;
 use aether_mesh::PeerId;

@@ -12,6 +12,11 @@
 //! - It [reissues](super::reissuing) its own entries if they were revoked with its grant.
 //!
 //! Several replicas may do the same repair, which has the effect of one.
+//!
+//! A value that a revoked write had replaced doesn't return if its own author has written that key
+//! again. If the removed member had forked its feed, a document keeps the branch that it had. It
+//! takes the other only if that adds edits without replacing any, and the member hasn't written
+//! those edits again.
 
 mod early;
 mod expelling;

@@ -4,6 +4,9 @@
 //! |---|---|---|
 //! | 33, 0 | | nothing: the replica is new or restored, and hasn't completed a sync since |
 //! | 33, 1 | peer (32) | when its hello last showed an earlier release, in milliseconds (8) |
+//!
+//! What an admin's removal revokes stays in the trash until a compaction, since an owner may yet
+//! void that removal. A node's own revoked entries stay there until they count again.
 
 use std::{collections::BTreeMap, mem, time::Duration};
 

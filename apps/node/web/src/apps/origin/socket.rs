@@ -1,8 +1,21 @@
 //! A page's WebSocket: numbered calls of the API's routes, and their event streams.
 //!
-//! docs/reference/web-package.md has the messages. The node keeps nothing for a socket that has
+//! It is at `/_aether/socket`, and carries JSON. The node keeps nothing for a socket that has
 //! closed: the page resumes each watch from its last cursor. The socket ends when its session
 //! changes, so no watch outlives a grant.
+//!
+//! | from | message | meaning |
+//! |---|---|---|
+//! | node | `{"session": {…}}` | first: the user, roles, release, and grants with their ids |
+//! | page | `{"wants": {"space:guests": true}}` | what to ask the user for, and whether to write |
+//! | page | `{"call": {"id", "method", "path", "body", "cursor"}}` | a call |
+//! | node | `{"id", "status", "body"}` | a call's last message |
+//! | node | `{"id", "open": true}`, then `{"id", "event", "cursor"}` | the events of a watch |
+//! | page | `{"cancel": id}` | ends a watch |
+//! | node | `{}` | a heartbeat, every ten seconds |
+//!
+//! Paths must use the ids of the session's grants. Either body may be `bytes` in base64 instead. A
+//! `cursor` resumes a watch, within one `run` of the session.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
