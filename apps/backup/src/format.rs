@@ -8,6 +8,8 @@
 //! | `BLAKE3` | the hash of all bytes before this content, in hexadecimal |
 //!
 //! Exactly the zeros that end a tar archive follow, so that no byte is unchecked.
+//!
+//! The hash shows damage, but not forgery.
 
 use std::{
     cell::{Cell, RefCell},

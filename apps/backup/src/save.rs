@@ -2,6 +2,14 @@
 //!
 //! Those files are replaced atomically or appended to, so each is whole as of the moment when it
 //! is opened. Blobs come last, so that those that rows and pins refer to are found.
+//!
+//! The cut has every write that the node had acknowledged or applied, and writes wait only while
+//! the logs are opened. Groups first write their newest blocks. If a full disk holds that up for
+//! ten seconds, the node logs a warning, and the backup has those blocks only as votes, which count
+//! once a quorum runs.
+//!
+//! A blob that is removed meanwhile may be missing. Partial blobs and the files of running jobs are
+//! left out.
 
 use std::{
     fs::{self, File},

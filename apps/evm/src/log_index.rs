@@ -4,6 +4,9 @@
 //! those for its later topics, which are local under all rules. A member may lack them for blocks
 //! that an earlier release has executed, or that came in a snapshot. Each new block then indexes
 //! some of those, and a search reads the rest by their other rows.
+//!
+//! The cost of a search follows the filter's rarest part, and not the length of the chain. The
+//! index is pruned with its blocks.
 
 mod search;
 

@@ -2,6 +2,9 @@
 //!
 //! A client's transaction goes to the group in the next wave. Only one that has to wait is
 //! [shared](aether_consensus::sharing) with the other nodes.
+//!
+//! `Chain::submit` returns before a transaction is shared. Await `Pending::share` before telling
+//! anyone that it waits.
 
 mod holds;
 mod manual;

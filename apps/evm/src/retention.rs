@@ -1,4 +1,12 @@
 //! How much history a member wants to keep, and how much it has.
+//!
+//! A request for missing blocks fails, and never gets a shorter list. The exceptions are
+//! `eth_feeHistory`, which answers with a later `oldestBlock`, and Otterscan's search, which pages
+//! up to the missing blocks. A proof of a pruned receipt is refused with HTTP status 410.
+//!
+//! A member that takes a snapshot keeps its earlier blocks, lacks those in between, and loses all
+//! state before the snapshot. After the upgrade from rules 1, the agreed history becomes each
+//! member's own, a few blocks at a time.
 
 use std::{ops::RangeInclusive, time::Duration};
 

@@ -1,4 +1,8 @@
 //! The genesis configuration of a ledger.
+//!
+//! A ledger from `GenesisConfig::encode`, such as that of `aether ledger dev`, is strict by a mark
+//! in block 1. A leader leaves the mark out if it has met a member that lacks strict ledgers. The
+//! `aether` program and `tokens::open` leave it out if there are several validators.
 
 mod setup;
 

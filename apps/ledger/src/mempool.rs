@@ -1,4 +1,10 @@
 //! The mempool: transactions waiting to be finalized.
+//!
+//! `Mempool::submit` returns before a transaction is shared. Await `Mempool::share` before telling
+//! anyone that it waits.
+//!
+//! Before a member queues a call, it tries the call at the time that the next block would get. That
+//! time is never before the last block's.
 
 mod peers;
 mod queue;

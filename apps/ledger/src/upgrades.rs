@@ -9,6 +9,12 @@
 //!
 //! Earlier releases began every upgrade at its height, and their blocks state nothing. So a hold is
 //! recorded, and an upgrade that a quorum has in time leaves the same rows as it did then.
+//!
+//! On a ledger that began lenient, `Application::UNCONFIRMED_RULES` says which versions need no
+//! statement. Use `Some(1)` if the ledger has had no upgrade, so that every upgrade waits for one.
+//! With `None`, holding an upgrade back takes a quorum that is built with this release, and members
+//! with an older library must be upgraded once an upgrade is held. Version 2 of the built-in ledger
+//! needs no statement, and begins at its height.
 
 use aether_consensus::ReadRows;
 use aether_ledger_client::Address;

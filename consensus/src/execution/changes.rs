@@ -4,6 +4,10 @@
 //! writer's work does not grow with the number of subscribers, and it never waits for one.
 //!
 //! Invariant: the history has every block above `retained_after` that changed a row.
+//!
+//! To mirror a range, read it in a query, and subscribe from the height of that query's view. A
+//! subscriber that needs a dropped block gets `Compacted`, and must read the range again. A
+//! subscription can continue at another member from `RowChanges::after`.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,7 @@
 //! The handle's side of [read barriers](crate::proto::barriers).
+//!
+//! A barrier trusts no clock, and needs no answer from a faulty validator. It writes nothing,
+//! unless it is still open after two seconds and asks for a block.
 
 use super::{handle::Group, task::requests::Request};
 use crate::{barriers::proto::Freshness, error::SubmitError, execution::machine::StateMachine};

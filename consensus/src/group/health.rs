@@ -1,4 +1,7 @@
 //! The health of a group, from its progress and the validators that a member hears from.
+//!
+//! After a start, a member is available once it has caught up. It may then lag by five seconds and
+//! 128 blocks. A member whose read barrier is cut off is not available until a quorum answers.
 
 use std::{collections::BTreeSet, time::Duration};
 

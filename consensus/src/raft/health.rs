@@ -1,4 +1,7 @@
 //! The health of a group, derived from its members' reports. Does no I/O.
+//!
+//! It also names two voters that can't reach each other. A third member may not be stopped if those
+//! two would then need each other.
 
 use std::collections::BTreeMap;
 

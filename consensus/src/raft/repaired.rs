@@ -1,4 +1,7 @@
 //! Making the Raft groups safe to run in a store that was copied from a damaged one.
+//!
+//! A journal that has merely lost its end needs no repair: the node starts in the state that a
+//! repair would leave.
 
 use aether_core::wire::Reader;
 use aether_store::{Batch, CopyStats, DamagedStore, Durability, Store};

@@ -3,6 +3,12 @@
 //! Any row may be missing or outdated. But each block names its parent, so a run that leads from a
 //! certified block back to a snapshot or the genesis is the true history. Executing that run again
 //! restores the state.
+//!
+//! A group keeps its whole state if each block since its last snapshot is readable in the engine,
+//! the vote log or a segment. Otherwise the repair names the lost heights, and the member neither
+//! votes nor is ready until it has those blocks again. A gap before the snapshot costs only the
+//! older blocks, which an archive fetches again. A chain rebuilds lost rows of its history from its
+//! blocks, after a gap from the snapshot on.
 
 use std::collections::BTreeMap;
 

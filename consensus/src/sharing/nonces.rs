@@ -4,6 +4,18 @@
 //! rivals stays, and which member submits a sender's transactions. The member that took a sender's
 //! next nonce from a client submits it, with all that follow it. The others wait a few ticks, and
 //! then take over. Each mempool adds its own limits, and the order in which senders take turns.
+//!
+//! When one nonce is sent to two members:
+//!
+//! - The same transaction takes effect once. If it comes again later, a chain answers
+//!   `already known` or `nonce too low`, and a ledger answers with its status.
+//! - Of two transactions that are ready, the first in a block wins, and the other is refused.
+//! - Of two behind a gap, of which neither outbids the other, the first reachable validator keeps
+//!   the one that it saw first. All members follow it, and the other is refused.
+//! - A replacement usually loses against an original that is on its way to a block, which includes
+//!   one that waits for a quorum.
+//!
+//! The others take over after about two seconds, or later while a block is slow.
 
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,9 @@
 //! Blocks are still applied while a snapshot is built. The old value (pre-image) of each row that
 //! changes is therefore saved. It is written together with the change, so the snapshot can be
 //! rebuilt after a restart.
+//!
+//! A member that can't build a snapshot, for example on a full disk, stops applying blocks until it
+//! can.
 
 use std::{
     cmp::Ordering,

@@ -10,6 +10,9 @@
 //!
 //! The marker's name is `TURN-COUNT`, so a crash can't tear it. Renames aren't synced, since a name
 //! that is behind is valid too.
+//!
+//! A rolled-back snapshot of a disk keeps the marker, so it doesn't look like a copy. Deleting the
+//! marker makes the folder count as one.
 
 use std::{
     fs::{self, File},

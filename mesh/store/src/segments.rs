@@ -3,6 +3,8 @@
 //! A large record that is needed long after it was logged need not be written a second time: a row
 //! can hold its [`Position`] instead. A segment is a hard link to the log's file, created along
 //! with that file, so it also survives if the log is moved away.
+//!
+//! On a file system without hard links, such records are written twice instead.
 
 use std::{
     fs::{self, File},

@@ -1,4 +1,9 @@
 //! JSON as people save it: in UTF-8 or UTF-16, with comments, and with numbers in several forms.
+//!
+//! UTF-16 needs a byte order mark. Comments are `//` and `/* */`, or fields such as `comment` and
+//! `_note`. A balance or nonce may come with or without quotes. `1e18` is refused, since it could
+//! be decimal or hexadecimal. Short words are padded on the left. An account, slot or field that
+//! appears twice is refused by name, however it is spelled.
 
 use std::{collections::BTreeMap, fmt};
 

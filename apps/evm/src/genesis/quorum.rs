@@ -1,4 +1,9 @@
 //! GoQuorum's settings, some of which change from a block on.
+//!
+//! With `isQuorum`, gas is free, unless `enableGasPriceBlock` or a transition's `gasPriceEnabled`
+//! has ended that. `maxCodeSize`, `maxCodeSizeConfig` and a transition's `contractSizeLimit` give
+//! the size of new contracts. `txnSizeLimit` is not kept, since a transaction may always have 128
+//! KiB. The founder is told of later changes, which a vote can make when they are due.
 
 use serde_json::value::RawValue;
 

@@ -7,6 +7,8 @@
 //!
 //! An upgrade from version 1 is always held first. The first release ignores statements, so storing
 //! one earlier would split its members off, perhaps years before the block at which they stop.
+//!
+//! While an upgrade is overdue, `nextBlock()` returns the named block plus 2²⁵⁵.
 
 use aether_consensus::ReadRows;
 use alloy_primitives::U256;

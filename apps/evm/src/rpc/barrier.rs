@@ -1,5 +1,13 @@
 //! Catching up with the other members before an answer, so that none goes back when a client's
 //! requests change nodes. See [`Group::barrier`](aether_consensus::Group::barrier).
+//!
+//! A block or transaction that the member has, named by number or hash, needs no round trip. A
+//! `pending` nonce, a waiting or unknown transaction and the `txpool_` methods take a second one,
+//! to the mempools. A request for a block that doesn't exist yet waits a second for it.
+//!
+//! A member that is behind, or sees no quorum, answers `eth_syncing` with a `highestBlock` that is
+//! only an estimate, usually too high. One that has halted, or whose state no quorum shares, fails
+//! that method too, and closes the sockets that have subscriptions.
 
 use aether_consensus::Freshness;
 use alloy_eips::{BlockId, BlockNumberOrTag};

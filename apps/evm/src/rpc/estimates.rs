@@ -1,5 +1,9 @@
 //! `eth_estimateGas`. Nobody knows the second that the next block will have, so a transaction must
 //! succeed in the earliest, in the present one and in the next, and gets the most gas of the three.
+//!
+//! A time lock may make an estimate fail only at the earlier times. The node then waits until the
+//! lock is open, has an empty block sealed, and answers: no later block can find the lock shut. It
+//! asks for at most 32 such blocks between two transactions, and for none under rules 1.
 
 use alloy_primitives::{U64, U256};
 use alloy_rpc_types_eth::BlockOverrides;

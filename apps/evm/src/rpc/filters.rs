@@ -1,5 +1,8 @@
 //! Filters: cursors that a client polls, at any node. Each is a [`Bookmark`] whose secret is the
 //! filter's id.
+//!
+//! Only a client that knows the id can move or remove a filter. A node that reaches no quorum
+//! refuses a filter that it doesn't know with -32002.
 
 use std::sync::Arc;
 

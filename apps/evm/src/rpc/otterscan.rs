@@ -1,4 +1,9 @@
 //! The methods that the block explorer Otterscan needs, as Erigon answers them.
+//!
+//! An account's list has the transactions that it sent, that were sent to it, and that called, paid
+//! or created it without reverting. A page has up to 100, and the rest of its last block. Call
+//! trees, revert reasons and the creator of a factory's contract come from executing the block
+//! again, so they expire with its state.
 
 mod search;
 

@@ -1,6 +1,15 @@
 //! `eth_simulateV1`: blocks of calls, each of which sees what the earlier ones did.
 //!
 //! All calls of a request share the gas of one `eth_call`.
+//!
+//! The options, answers and error codes are geth's, with these differences:
+//!
+//! - A block's `stateRoot` is zero, its base fees are burned, and it has no withdrawals or blobs.
+//! - The logs of a call that fails leave no gap in `logIndex`.
+//! - Blocks are 12 s apart, as in geth. But if they follow `latest` and none names a time, the
+//!   first is no earlier than the present.
+//! - All blocks have the settings that follow the real block. The list of senders counts only with
+//!   `validation`.
 
 mod observer;
 mod plan;

@@ -3,6 +3,20 @@
 //! A client that waits for confirmations looks just like one that polls for ever. So blocks are
 //! counted from the last transaction, and most of them need a budget that only time refills. All
 //! members see the same blocks, so their budgets fall together.
+//!
+//! | empty block | least interval | once the budget is used up |
+//! |---|---|---|
+//! | 1 to 4 | 250 ms | 250 ms |
+//! | 5 to 12 | 250 ms | 3 s |
+//! | 13 to 32 | 1 s | a minute |
+//! | later | a minute | a minute |
+//!
+//! The budget pays for blocks 5 to 32. It holds 128, and grows by one a minute.
+//!
+//! `eth_blockNumber`, `eth_getBlockByNumber` for the head or beyond, and a poll of a block filter
+//! each ask for one block, except within half a second of a transaction. A `newHeads` subscription
+//! keeps asking for a minute after its socket has subscribed, sent a transaction or asked for a
+//! receipt. Under rules 1, eight empty blocks follow each transaction, and polls change nothing.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! A gateway's answer only says which proofs to ask for. Those never go back in time, so a
 //! transaction is dead if its nonce is proved used, and then its outcome is proved missing.
+//!
+//! The proof of a receipt needs one more block, which an otherwise idle ledger makes when it is
+//! asked.
 
 use hyper::StatusCode;
 use serde::Deserialize;

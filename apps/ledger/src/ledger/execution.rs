@@ -3,6 +3,10 @@
 //! What a refused call leaves in a strict ledger doesn't depend on why it was refused, nor on its
 //! cost. So a program that can't decode a call has the same rows as a later one that refuses it,
 //! unless the block runs out of work. [`Application::introduced_in`] covers that case too.
+//!
+//! In a strict ledger, a transaction whose fee covers it, but not its call's work, pays that fee
+//! and uses its nonce. One that doesn't fit into the block changes nothing. In a lenient ledger, a
+//! row that the application fails to decode reads as missing.
 
 use std::cmp::Ordering;
 

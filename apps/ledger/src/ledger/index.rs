@@ -1,4 +1,9 @@
 //! Making the [records](crate::records) that a member lacks from old blocks, once, newest first.
+//!
+//! A member builds its index of the first edition's blocks once, in the background, and fetches the
+//! blocks that it lacks from the other members. Payments with an id, and the oldest page of a
+//! statement, wait until the index is complete. If no member has those blocks, a statement begins
+//! after them, and lists only payments before that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,6 +2,13 @@
 //!
 //! No block is executed in which one of them fails. A corrected program would execute it
 //! differently, and so could never join the ledger.
+//!
+//! `Ledger::vote_for_rules` tries the migration first: it returns the hook's error, and casts no
+//! vote. While a governor's upgrade waits, leaders try it, log the error and make no statement, so
+//! the old rules go on. It may still fail in its block, if rows have changed since the trial.
+//!
+//! A failure of `begin_block`, `end_block` or a call is part of the history, so only a new version
+//! can correct it. A panic in `recall` makes that call one that can't be reconstructed.
 
 use aether_consensus::{ReadRows, View};
 

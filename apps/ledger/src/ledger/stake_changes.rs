@@ -4,6 +4,9 @@
 //! Two changes could each pass that check against the same validators. So in the second edition, a
 //! block [refuses](crate::Refused::Changing) a change that comes soon after another, free of
 //! charge, and its member checks it again.
+//!
+//! The pause is three seconds. So two changes can't halt the ledger together, unless one takes
+//! longer than that from its member's check to its block.
 
 use std::time::Duration;
 

@@ -1,5 +1,10 @@
 //! The leader's maintenance: advancing the replicated clock when a timer is due, computing the next
 //! run of schedules, and limiting the dead-letter stream.
+//!
+//! A replicated clock that is up to a day ahead runs at half speed until the clocks have caught up.
+//! If it is further ahead, leases and delays take their usual time. Schedules run at their true
+//! times, except that the first run after an outage is late by the length of the outage. Timestamps
+//! stay ahead, and tasks for a fixed date run early.
 
 use std::{sync::Arc, time::Duration};
 

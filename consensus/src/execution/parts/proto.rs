@@ -11,6 +11,11 @@
 //! | start commands and never finish them | a part expires, and at most [`MAX_HELD`] are held |
 //! | push out the parts of others | the oldest go first, and a part has at least 32 KiB: so it takes 32 MiB of blocks |
 //! | make others' parts expire early | a repeated part keeps its latest expiry |
+//!
+//! A command must fit in its member's share of the pool, which is `Options::max_waiting` divided by
+//! one more than the number of validators. By default that is 12.8 MiB with four validators, and 4
+//! MiB with fifteen. A member holds at most 63 MiB of incomplete commands, in memory and on disk. A
+//! row may have up to 256 MiB, whatever the limit of commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 

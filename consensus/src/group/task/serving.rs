@@ -1,4 +1,8 @@
 //! The blocks and snapshots that a member sends to peers that don't vote on them.
+//!
+//! A follower applies a block one message delay after the validators, and one that lags takes
+//! another round trip. A member serves 64 followers. Any further follower gets its blocks from
+//! another follower, and tries the validators again every five seconds.
 
 use aether_core::Time;
 use aether_light::Handover;

@@ -4,6 +4,10 @@
 //! later blocks. On a [copy](crate::proto::comparison::Origin::Copied) of its data folder, it waits
 //! for all of them. A snapshot of a disk doesn't look like a copy, so a validator that decides
 //! alone also hears the members of its last run after each start.
+//!
+//! It remembers the first 16 followers, and forgets those that are away when its operator admits
+//! it. A validator that is proved to have signed a block and forgotten it doesn't vote, even after
+//! a restart. If it needs others for a quorum, it abstains on its latest folder too.
 
 use std::collections::BTreeSet;
 

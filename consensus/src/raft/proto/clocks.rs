@@ -6,6 +6,13 @@
 //! A jump that [`TrustedTime`] holds back needs the operator's word. But a gap that is there from
 //! the start may be the time for which the node was switched off. It also counts once most voters
 //! show it, or once it has lasted. The group serves meanwhile.
+//!
+//! - After a gap of more than a day at the start, the log's time stands still until a minute has
+//!   passed, another voter answers, or a lone voter gets a command.
+//! - After a gap of more than 30 days at the start, it runs on from the last entry until 15 minutes
+//!   have passed, most of several voters show the new time, or the operator confirms it.
+//! - After a jump of more than 30 days while the node runs, it runs on as before until the operator
+//!   confirms it or restarts the node.
 
 use std::{collections::BTreeMap, time::Duration};
 

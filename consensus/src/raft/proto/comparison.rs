@@ -9,6 +9,8 @@
 //!
 //! A state that an earlier release wrote has no sum, and starts one at its own index. The replica
 //! then adopts the sum of any voter that started earlier, and is compared from there on.
+//!
+//! Replicas compare every second, or in turns on a node with more than 16 groups.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -1,4 +1,6 @@
 //! Which validators a member waits for.
+//!
+//! A member waits two seconds for a silent validator, and then leaves it out until it answers.
 
 use std::collections::BTreeMap;
 

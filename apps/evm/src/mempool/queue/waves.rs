@@ -1,4 +1,8 @@
 //! Which transactions this node submits next.
+//!
+//! Senders take turns, oldest first, and a wave has as many transactions as a block is expected to
+//! hold. That goes by the gas that recent transactions have used, so a generous gas limit takes no
+//! room.
 
 use std::{cmp::Reverse, collections::BinaryHeap, sync::Arc};
 

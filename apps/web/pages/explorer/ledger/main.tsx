@@ -2,6 +2,11 @@
 //
 // A URL identifies a ledger by its id, which is the hash of its genesis. Proofs are therefore
 // verified against the id in the link, without trusting this node.
+//
+// Test accounts such as `alice` appear by name, an account that has registered the name `shop` for
+// itself as `@shop`, and validators under their names in the dashboard. A call appears as the
+// ledger read it, without any bytes that follow its CBOR. While the ledger is halted, every page
+// says so. Proofs work over plain HTTP too, because the page bundles `@noble/curves`.
 
 import { type ComponentChildren, render } from "preact";
 

@@ -8,6 +8,10 @@
 //!
 //! A snapshot of a whole disk doesn't look like a copy. The only voter therefore waits briefly at
 //! every start.
+//!
+//! It waits one to two seconds, if its node has seeds, or if the group has learners or is meant to
+//! grow. Then it serves. When it meets a member that has heard from it since, it halts as `forked`,
+//! and keeps the writes that it has accepted meanwhile.
 
 use std::collections::BTreeSet;
 

@@ -7,6 +7,10 @@
 //!
 //! A change that is lost to two forks is rewritten for one, and the result for the other. The fork
 //! whose author has begun goes first, or else the one of the smaller feed.
+//!
+//! Maps, sets and registers keep the writes of both branches. A document's lost changes are hidden
+//! until the fork's author has synced and rewritten them, and the history then names it as their
+//! author.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,7 @@
 //! Which starts continue the local feed. Dropping a driver is a kill.
+//!
+//! On Linux, a snapshot of a running node that starts in another boot looks like a power failure,
+//! and so begins a new feed. That holds for a folder's first 256.
 
 use std::fs;
 

@@ -1,4 +1,12 @@
 //! What a repair loses: the replicas that the new store lacks, or has only a part of.
+//!
+//! With `-o json`, copies are listed in `incomplete` and `dropped`, each with its `kind`, `name`
+//! and `advice`. The names come from `replicas.json`, which a node updates every second and when it
+//! stops. The `extent` of an incomplete copy says what it loses, and `mended` lists the mended
+//! files.
+//!
+//! If the engine had already moved writes after a damaged one into its tables, those rows can't go
+//! back in time. They count as damaged rows.
 
 use aether_consensus::{Membership, RepairedGroup, raft};
 use aether_core::PublicKey;
