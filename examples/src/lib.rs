@@ -31,10 +31,6 @@ mod getting_started {}
 mod groups {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/groups.md")]
-mod groups_reference {}
-
-#[cfg(doctest)]
 #[doc = include_str!("../../docs/operations/recovery.md")]
 mod recovery {}
 
