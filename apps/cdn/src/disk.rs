@@ -3,6 +3,9 @@
 //! A row holds the responses for one URL, with bodies of up to 64 KiB inline. Larger bodies are
 //! blobs in the cache's own blob store. One size limit covers both. Rows aren't synced: a crash may
 //! lose the last few, but never leaves one partly written. Blobs are synced, and verified on read.
+//!
+//! Small responses are read from the store, where nginx has the kernel send a file. Beyond the size
+//! limit, up to 16 large bodies may be on their way to the disk.
 
 mod bodies;
 mod record;

@@ -24,6 +24,10 @@
 //! - [`Sites`], [`Site`]: what is served. It can change while the host runs.
 //! - [`HostOptions`]: how it is served. It is fixed at the start.
 //! - [`SiteHost`], [`HostedSite`], [`CertificateStatus`], [`Unready`]: the running host.
+//!
+//! A further edge joins by `Site::existing`, with the ticket from `host.first().ticket()`.
+//! `host.first().edge()` purges, sets rules, publishes folders and adds DNS records.
+//! `SiteHost::reload` changes sites, origins and domains while serving.
 
 mod access_log;
 mod acme;

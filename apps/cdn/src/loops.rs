@@ -2,6 +2,9 @@
 //!
 //! A cache adds its mark to the `CDN-Loop` header of each request to its origin, and refuses a
 //! request that has the mark already.
+//!
+//! Every edge of the site refuses it, with status 508. A health check that comes back fails. One
+//! site may stand in front of another site.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},

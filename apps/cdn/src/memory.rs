@@ -1,6 +1,8 @@
 //! Counting the memory of bodies, wherever they are.
 //!
 //! A buffer counts until its last reference is dropped, also when only a slow client still has it.
+//!
+//! A slow client of an evicted response goes on from the disk.
 
 use std::sync::{
     Arc,

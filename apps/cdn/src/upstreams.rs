@@ -2,6 +2,9 @@
 //!
 //! Server selection and circuit breaking are left to the [`Balancer`] that also routes the mesh's
 //! service calls. This module feeds it the outcomes of HTTP requests.
+//!
+//! With several origins, a request without a body also goes to a second server if the first hasn't
+//! begun to answer in 7.5 seconds.
 
 use std::{
     collections::BTreeMap,

@@ -6,6 +6,10 @@
 //! each message, however small. So a connection's window is large enough for a stream's window full
 //! of one-byte frames, or for many streams of usual messages. It is the streams' windows that bound
 //! the unread bytes, and a paused stream never blocks another.
+//!
+//! Over HTTP/2, a client may be 256 KiB ahead on each stream. Tiny frames cost memory, so the
+//! connection is closed if more than 36 streams are that far ahead with frames of 32 bytes, or more
+//! than 5 streams with frames of 5 bytes.
 
 /// The largest window that HTTP/2 allows.
 const MAX_WINDOW: u32 = (1 << 31) - 1;

@@ -1,6 +1,9 @@
 //! What maps assumed about their input, and whether that holds for all of it.
 //!
 //! No map sees the whole input, so each reports what it has found. Findings merge in any order.
+//!
+//! A file has one decimal mark. If `1.234` was read with a point that nothing proved, a decimal
+//! comma in any split, file or node fails the job.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

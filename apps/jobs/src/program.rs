@@ -1,4 +1,15 @@
 //! What a job computes: its map and its reduce, and what a task reports about them.
+//!
+//! A job's counters are these:
+//!
+//! - `input bytes`, `input lines`: what the maps read, as stored bytes and as lines below headers.
+//! - `mapped lines`: what the maps printed for a reduce, before combining.
+//! - `output lines`: the result.
+//! - `missing values`: values that folds skipped.
+//! - `missing fields`: named fields that JSON objects lack.
+//! - `filtered rows`: rows that `--where` left out.
+//! - `bad lines`, `empty rows`, `repeated headers`, `rows above headers`, `unfinished lines`: input
+//!   that was skipped.
 
 mod heading;
 pub(crate) mod query;

@@ -1,4 +1,7 @@
 //! An operator's view of a store's leases, and of the locks and elections that use them.
+//!
+//! A lock is recognized by etcd's keys of the form `NAME/LEASE`. If a client library lays out its
+//! keys differently, its locks appear only among the leases.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,4 +1,15 @@
 //! The server for the etcd-compatible API: etcd v3 over gRPC and JSON, on one port.
+//!
+//! It differs from etcd in these corner cases:
+//!
+//! - For a request with two errors, it may report a different one.
+//! - With `sort_target` and `limit`, the whole range is always sorted first. With
+//!   `Idempotency-Key`, a descending sort in a transaction that writes has equal keys in descending
+//!   order.
+//! - A negative revision counts as 0.
+//! - A second `Lock` or `Campaign` with the same lease keeps its place, but makes a revision.
+//! - In JSON, base64 may lack its padding, so `"foo"` is two bytes. Field names may be in any case.
+//!   The body `null`, and bytes after the object, are refused with 400.
 
 mod authority;
 mod batching;

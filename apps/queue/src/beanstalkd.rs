@@ -2,6 +2,10 @@
 //!
 //! A tube is a queue, a job is the task with the same id, and a buried job is a dead task.
 //! `command` parses commands, `session` serves a connection, and `stats` reports statistics.
+//!
+//! A connection that speaks HTTP is closed, so that no web page can post commands. At a node that
+//! is in no broker, `put` gets `DRAINING`, `reserve` waits for the node to join one, and other
+//! commands on jobs get `OUT_OF_MEMORY`.
 
 mod command;
 #[cfg(fuzzing)]

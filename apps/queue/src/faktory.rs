@@ -3,6 +3,8 @@
 //! A job is a task: `jid` is its id, `jobtype` its kind, and the JSON `args` its payload. `job`
 //! converts between jobs and tasks, `session` serves a connection, and `admin` handles the
 //! administrative commands.
+//!
+//! A late `ACK` counts, as in Faktory. A `FAIL` counts only from the worker that has the job.
 
 mod admin;
 #[cfg(fuzzing)]

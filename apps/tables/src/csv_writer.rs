@@ -1,4 +1,7 @@
 //! CSV output that every spreadsheet interprets as intended.
+//!
+//! Text that a spreadsheet would evaluate gets an apostrophe in front. So do empty keys, and
+//! texts with leading or trailing whitespace.
 
 use std::{
     fmt,

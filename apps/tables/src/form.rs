@@ -1,4 +1,7 @@
 //! The form of a table, which is decided once, and against which each row is checked.
+//!
+//! A row that puts other rows in doubt is never set aside. That means broken quotes over several
+//! lines, a header in another order, or a row that contradicts the guessed quoting or decimal mark.
 
 mod detect;
 mod doubt;

@@ -2,6 +2,9 @@
 //!
 //! The separator and the header are detected automatically. The header is the first row that has
 //! the requested columns, regardless of the rows above it.
+//!
+//! A warning names the line if numbers are imported as text, a number looks truncated
+//! (`1.23457E+12`), or a row looks like a total.
 
 mod header;
 

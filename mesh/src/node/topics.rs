@@ -1,4 +1,8 @@
 //! The node's methods for inspecting topics.
+//!
+//! To find a message among the arrivals, look for the envelope with the same `author` and `life`,
+//! whose `first` and `last` enclose the message's `number`. Each node reports times by its own
+//! clock.
 
 use crate::{
     common::handle::{Closed, request},

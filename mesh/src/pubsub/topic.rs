@@ -1,4 +1,11 @@
 //! Topics: typed publish and subscribe.
+//!
+//! Neighbours count a node as a subscriber as soon as the node joins a topic. The first
+//! subscription also gets the messages that have arrived since then, provided that it is made
+//! within five seconds and before the node publishes on the topic.
+//!
+//! At the limit of topics, a node leaves the oldest topic that has neither a handle nor a
+//! subscriber. That topic's queued messages are dropped with a warning.
 
 use std::{
     fmt,

@@ -1,5 +1,9 @@
 //! Admission: decides whether the origin's response is stored whole, stored in slices, shared with
 //! the waiting requests, or only passed through.
+//!
+//! Requests with cookies or credentials share only responses that state how long they may be
+//! shared. Until a URL has returned such a response, each of these requests goes to the origin,
+//! unless a rule gives the URL a lifetime.
 
 use std::{
     ops::Range,

@@ -1,4 +1,7 @@
 //! A client's preconditions. They are evaluated once, wherever the response has come from.
+//!
+//! Preconditions such as `If-Match` are evaluated against the stored response. Only the origin can
+//! refuse one, since the client's version may be the newer.
 
 use http::{Response, StatusCode, header};
 

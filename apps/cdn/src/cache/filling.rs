@@ -1,4 +1,6 @@
 //! Receiving the body of a stored or shared response.
+//!
+//! A body that stalls for 30 seconds is no longer stored. Its readers wait for up to 5 minutes.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,19 @@
 //! The cache as a `tower` layer and service.
+//!
+//! A layer may stand on a route, on a nested router or around the whole application. It keeps
+//! responses by the host, path and query that the client sent, and rules and purges name that path
+//! too. A request may pass only one layer of a cache, and gets status 508 at a second.
+//!
+//! An edge that has stopped hears no purges, so its layer passes every request to the application,
+//! and logs a warning. That happens when its node shuts down, or when the guard from `Edge::open`
+//! is dropped. A layer also passes requests on while its edge is behind.
+//!
+//! Rates and rules about clients need the client's address, so serve the router by
+//! `into_make_service_with_connect_info::<SocketAddr>()`. Behind a load balancer, name its network
+//! in the layer's `trusted_proxies`.
+//!
+//! A `CacheKey` takes the path's place in purges. So begin such a key with the whole path and purge
+//! by prefix, or give the responses a tag.
 
 use std::task::{Context, Poll};
 

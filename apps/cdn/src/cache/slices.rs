@@ -2,6 +2,9 @@
 //!
 //! The URL's own row has the headers and no body. A slice is a [derived](super::derived) row, and
 //! is taken only from a response with the same validators and length, so versions never mix.
+//!
+//! A slice that fails is tried again for about ten seconds. If the file changes during a download,
+//! the download is aborted.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 

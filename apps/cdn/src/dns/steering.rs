@@ -1,4 +1,12 @@
 //! Chooses the edges for a client. Does no I/O.
+//!
+//! Farther edges are left out, because resolvers shuffle an answer.
+//!
+//! If no edge is ready, the answer names the edges that drain. If no draining edge is able either,
+//! the answer has all edges, near or far, except for edges that are worse off than the rest. For
+//! example, an edge without a certificate is worse off than an edge that has lost the origin. That
+//! answer includes the edges that were able when they fell silent, since the name server may be the
+//! one that is cut off.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,8 @@
 //! Builds the reply to a query (RFC 1035, RFC 4592, RFC 6891, RFC 7871, RFC 8020). Does no I/O.
+//!
+//! A wildcard such as `*.example.org` stands for the names below `example.org` that have no fixed
+//! address or `CNAME`. If a name server's own name lies in the zone and has no fixed records, that
+//! name gets the addresses of the edges that answer DNS.
 
 use std::net::IpAddr;
 

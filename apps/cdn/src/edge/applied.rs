@@ -1,4 +1,7 @@
 //! The purges that an edge has applied. They are kept for weeks, so no operation scans them.
+//!
+//! `GET /v1/cdn/sites` shows the last 20. An edge lacks a purge if it doesn't list the purge's `id`
+//! with the same `at_ms` or a later one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

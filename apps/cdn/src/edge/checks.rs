@@ -1,4 +1,9 @@
 //! Finding out which origin servers this edge can reach, also while it has no visitors.
+//!
+//! An edge checks an idle origin by connecting every two seconds, with a TLS handshake if the
+//! origin uses HTTPS. A site's only edge checks every ten seconds. Once three requests in a row
+//! have failed, or have had no response for ten seconds, the edge sends `OPTIONS /` instead. Any
+//! status passes that check. Up to 32 origins of rules are checked too.
 
 use std::{
     collections::BTreeMap,

@@ -2,6 +2,9 @@
 //!
 //! The others would take its change only once that time has come. Until then they would all be
 //! [behind](super::Obstacle::Behind), and every visitor would be sent to the one edge.
+//!
+//! Smaller differences, of up to ten minutes, don't affect purges, nor a setting that is made after
+//! the previous one has arrived. Of two concurrent settings, the one with the later time wins.
 
 use std::time::Duration;
 

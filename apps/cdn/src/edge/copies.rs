@@ -7,6 +7,8 @@
 //!
 //! An edge without a whole copy fetches files as visitors ask for them. It tries that by itself,
 //! since another edge's word that it holds the files doesn't show that they arrive.
+//! Every few seconds it asks for the largest file that it lacks. It has the obstacle
+//! `missing_files` if nothing arrives within four seconds, or if that file alone exceeds the quota.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

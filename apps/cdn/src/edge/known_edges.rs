@@ -1,5 +1,8 @@
 //! What an edge keeps of the others beyond its roster: who they are over a restart, and how to
 //! reach them.
+//!
+//! A ticket names the edges that ran when it was printed. The remaining edges also look for a lost
+//! edge at its address, if its port is set in `network.listen`.
 
 use std::{sync::Mutex, time::Duration};
 

@@ -1,5 +1,12 @@
 //! The `Origin` behind an edge's cache: it applies the site's rules, then tries the other edges,
 //! then the real origin.
+//!
+//! A request with cookies or credentials goes straight to the origin if its edge doesn't know the
+//! URL. The exceptions are a URL to which a rule gives a lifetime, and a request that a browser
+//! marks as being for a picture, script, style, font, sound or film.
+//!
+//! A successful `PUT`, `POST` or `DELETE` makes all edges forget its URL, which takes a round trip
+//! to the farthest edge. For the next 10 seconds, each edge fetches that URL by itself.
 
 use std::{
     sync::{Arc, Weak},

@@ -3,6 +3,8 @@
 //! A partner isn't a member of the site's space. The partner's ticket contains a secret that is
 //! also stored in that space. The partner and the site's own edges use this secret to authenticate
 //! each other. The partner copies the site's rows into a space of its own.
+//!
+//! The partner's ticket works at any of the site's own edges.
 
 use std::{collections::BTreeMap, fmt, ops::Bound, str::FromStr};
 

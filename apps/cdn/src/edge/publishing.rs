@@ -1,4 +1,7 @@
 //! Publishing a folder: the other edges fetch its files first, and only then it becomes the site.
+//!
+//! Only files that have changed are written and sent. Once enough edges hold the folder, slower
+//! edges get ten more seconds. An edge that was shut down has left the site, and is not counted.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,7 @@
 //! Purges, and their confirmation by the other edges. Every change of a site ends with a purge.
+//!
+//! Up to 1,000 purges take one write and one round of confirmations. A response may have any number
+//! of tags.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

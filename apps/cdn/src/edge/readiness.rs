@@ -2,6 +2,9 @@
 //!
 //! Each edge judges itself, for the whole site and for each name, and tells the others with every
 //! report. DNS, health checks, status and draining all read that judgment.
+//!
+//! `aether cdn drain` and `aether drain` wait while the site has other edges of its own, but none
+//! could take over a name or the published files. `aether cdn drain` waits only for edges that run.
 
 use std::{collections::BTreeMap, fmt, time::Instant};
 

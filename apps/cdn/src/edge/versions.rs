@@ -1,5 +1,8 @@
 //! The version before a published folder. Its assets stay for pages that are still open, and the
 //! site can go back to it.
+//!
+//! Between two folders, a second rollback undoes the first. Partners serve only the present
+//! version.
 
 use super::{
     Edge, EdgeError, Receipt, SiteOrigin, Source,

@@ -1,4 +1,7 @@
 //! Fetching pages before clients ask for them.
+//!
+//! `aether cdn warm` uses the scheme and host that most clients have named, or the origin's own
+//! before any client has come.
 
 use std::{collections::BTreeSet, future::IntoFuture as _, time::Duration};
 

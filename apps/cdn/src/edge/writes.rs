@@ -2,6 +2,9 @@
 //!
 //! Each edge logs every write that it learns of. An edge that was offline can thus learn of a write
 //! from any other edge, even if the edge that received the write has restarted.
+//!
+//! Before serving, a restarted edge spends up to 3 seconds asking the other edges for the writes
+//! that it has missed. Each edge keeps the last 2 MiB of URLs of all edges' writes, in memory.
 
 use std::{
     collections::BTreeMap,

@@ -2,6 +2,9 @@
 //! (RFC 8737). The CA may come to any of a site's edges, so all of them get each response. They
 //! keep it in memory. Edges of earlier releases read and write the map `acme` in the site's space
 //! instead.
+//!
+//! Every edge that responds confirms that it has the response before the authority is asked to
+//! look. An edge that doesn't is given ten seconds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

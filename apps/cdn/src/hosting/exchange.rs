@@ -1,5 +1,11 @@
 //! Answers the calls of the other edges' hosts. Every host does, also one that orders no
 //! certificates, since the CA may come to any edge.
+//!
+//! A partner's edge answers the site's challenges, but never orders for the site or hands a key on.
+//!
+//! A partner's edge does order for a domain that the site's own edges don't have, and renews the
+//! certificates that it has ordered itself. The other edges don't answer the challenges of those
+//! orders.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! Which name leads to which site.
+//!
+//! A domain belongs to the site that its name leads to, and a wildcard belongs to the first site.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,7 @@
 //! The pools of connections to an origin server.
+//!
+//! A connection to an origin takes requests for 30 seconds, and then the origin's name is looked up
+//! again.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -1,4 +1,18 @@
 //! Request collapsing. A *flight* is a request to the origin that other requests wait for.
+//!
+//! If the first client leaves, the fetch goes on for the other clients. If a purge overtakes the
+//! fetch, the waiting clients share the next fetch.
+//!
+//! A response with a lifetime goes to the waiting clients even if the fetch took longer than that
+//! lifetime. A response without a lifetime goes only to anonymous waiting requests from the same
+//! client address.
+//!
+//! A new request also joins a body that is still arriving. The exceptions are an event stream, and
+//! a body without a length that expired over a minute ago.
+//!
+//! If the origin fails, the waiting clients get its status and `Retry-After`. They also get the
+//! error page, unless the page forbids reuse, sets a cookie, or answered a request with
+//! credentials. A page with status 500 goes only to the same client address.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -1,4 +1,9 @@
 //! Refusing a value that may be meant as another column, as in `paid>due`.
+//!
+//! Two columns can't be compared. `paid>due` is refused if the table has a column `due`; for the
+//! text, write `paid>"due"`. In JSON, `paid>due` is refused for an object that has a field `due`.
+//! The conditions `src=dst` and `src!=dst` are refused only for an object whose two fields are
+//! equal.
 
 use memchr::memmem;
 

@@ -1,4 +1,7 @@
 //! Parsing a condition. What people know from SQL and other tools is understood or refused.
+//!
+//! Numbers with a comma or a unit, dates such as `1/2/2026`, lists, wildcards, `and` and `or` are
+//! refused. In double quotes, each is a text.
 
 use std::str::FromStr;
 

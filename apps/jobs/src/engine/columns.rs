@@ -1,4 +1,10 @@
 //! The map that selects columns of CSV, or fields of JSON Lines.
+//!
+//! White space outside quotes is trimmed from keys. Without `--encoding`, keys that aren't UTF-8
+//! keep their bytes, and the job says so.
+//!
+//! An object with two values for a named field is a bad line. `--decimal` applies to strings such
+//! as `"1.200"`, and never to JSON's numbers.
 
 use std::{
     borrow::Cow,

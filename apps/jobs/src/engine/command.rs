@@ -1,4 +1,6 @@
 //! Runs a shell command on a file, and reads what it prints.
+//!
+//! A missing program fails the job without another attempt.
 
 mod words;
 

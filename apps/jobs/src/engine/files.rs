@@ -1,4 +1,6 @@
 //! Finds the files that a user means by a list of files and folders.
+//!
+//! A file that is given twice is read twice, with a note.
 
 use std::{
     collections::BTreeMap,

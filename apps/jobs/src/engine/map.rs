@@ -1,4 +1,6 @@
 //! Runs a map on a split.
+//!
+//! `--words` and `--grep` skip the byte order mark of UTF-8, and refuse a file with that of UTF-16.
 
 use std::{
     io::{BufRead as _, BufReader, Cursor, Read, Write},

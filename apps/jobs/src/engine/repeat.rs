@@ -1,4 +1,6 @@
 //! Writes a line for a shell that runs a map command on the same bytes again.
+//!
+//! There is no such line for tables in UTF-16 or with CR.
 
 use std::{fmt::Write as _, path::Path};
 

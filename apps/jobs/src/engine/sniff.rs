@@ -1,4 +1,11 @@
 //! Decides each file's format and form, once for all its pieces.
+//!
+//! A job can't know whether a command expects a header. If a `.csv` starts with numbers, or a table
+//! of another name starts with words, the command gets that file uncut and on its own, which is
+//! right in both cases.
+//!
+//! Lines of CSV end in LF, CRLF or CR. Files with CR, in UTF-16 or read with `--encoding` are not
+//! cut. For a command, the header is the first row with several cells.
 
 use std::{fs::File, io::Seek as _};
 

@@ -1,4 +1,6 @@
 //! Keeps the lines of a result whose first figure is greatest.
+//!
+//! Ties go to the first key.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 

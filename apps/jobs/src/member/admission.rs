@@ -1,4 +1,6 @@
 //! Refuses a job that can't run, and starts one that can.
+//!
+//! Only nodes that were members of the broker when a job was signed can coordinate that job.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! Creating and deleting pipelines.
+//!
+//! A signature creates a pipeline once, at one node. Nobody can use the signature to bring back a
+//! deleted pipeline.
 
 use std::time::Duration;
 

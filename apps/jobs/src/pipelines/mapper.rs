@@ -1,4 +1,8 @@
 //! Runs a pipeline's command or function on a batch.
+//!
+//! With `--skip-bad-lines`, a batch on which the map fails is halved until the bad line is found.
+//! That line is rejected with the command's stderr. Nothing is rejected if the command is missing,
+//! or fails even without input.
 
 use std::{fs, io};
 

@@ -1,5 +1,8 @@
 //! Stores the [`Mark`]s of a source. They outlast their pipeline, and are shared by all pipelines
 //! that would close their windows alike, so that a replay gives what the live run gave.
+//!
+//! Pipelines are alike if they have the same source, filters, times and windows. The broker keeps
+//! the latest 4,096 marks of each part, until 90 days after the last one.
 
 use std::time::Duration;
 

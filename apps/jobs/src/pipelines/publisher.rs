@@ -3,6 +3,8 @@
 //! Messages go in chains. The first requires that the subject's last message is the one that this
 //! member knows, and each other that the stream's last message is its predecessor. So whatever
 //! part of a chain arrives leaves no hole. Ids alone wouldn't do, since the broker forgets them.
+//!
+//! The results' stream is an ordinary stream, which NATS clients can purge or publish to.
 
 use aether_queue::{
     Broker,

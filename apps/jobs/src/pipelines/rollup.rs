@@ -1,4 +1,7 @@
 //! Checking that each window of one pipeline falls into the right window of the next.
+//!
+//! The check is made if either pipeline has a zone or a calendar window, and no `--map` comes
+//! between the two.
 
 use super::{pipeline::Pipeline, window::Window};
 use crate::error::{Error, require};

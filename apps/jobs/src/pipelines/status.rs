@@ -1,4 +1,12 @@
 //! A pipeline's progress.
+//!
+//! At every moment, read = counted + filtered + rejected. With a map, these numbers count the lines
+//! that it prints.
+//!
+//! `aether doctor` and `aether pipeline status` point out a pipeline that has rejected or filtered
+//! out all its events, has rejected the last 20, or has found one of its fields in no event. A
+//! counted row that looks like totals, and an alarm whose condition has never been met, are named
+//! too, but are no problem.
 
 use std::fmt;
 

@@ -1,4 +1,8 @@
 //! Checks a response against its size limit and the memory budget before its values are loaded.
+//!
+//! The member that receives a write makes this check. The response can still outgrow that member's
+//! memory by the time the write is applied. The error then says that the write has taken effect. No
+//! member's state depends on how much memory it has.
 
 use aether_mesh::memory::{Budget, Reservation};
 

@@ -2,6 +2,9 @@
 //!
 //! The tasks are stateless: each round compares the table with the actual state, and takes one
 //! step.
+//!
+//! A shard moves by changing the members of its group, and keeps a majority throughout. Copying
+//! yields to clients' writes, so moving millions of keys takes minutes on a busy node.
 
 use std::{
     collections::BTreeSet,

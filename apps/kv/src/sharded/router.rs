@@ -1,6 +1,9 @@
 //! Routes a request to a replica of its shard, and retries until a replica has served it.
 //!
 //! Between nodes, a request is a call to the service `aether.map.ID`, encoded in protobuf.
+//!
+//! By default, a call makes no new attempt after 7 seconds. An attempt that is moving a large value
+//! over a slow link goes on.
 
 use std::{
     collections::BTreeMap,

@@ -1,5 +1,7 @@
 //! The YAML replies. Job counts cover the whole broker. Command and connection counts cover only
 //! this server.
+//!
+//! `job-timeouts`, `rusage-*`, `binlog-*` and a tube's `cmd-pause-tube` are 0.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,6 @@
 //! Leasing tasks, workers' reports, and lease expiry.
+//!
+//! A lease that ends while the broker is down gets 5 seconds more.
 
 use std::{cmp::Reverse, time::Duration};
 

@@ -1,4 +1,7 @@
 //! Producer and operator actions on tasks, and the completion, cancellation and deletion of tasks.
+//!
+//! A push is refused at the queue's `max_depth` or the broker's quota. If another task holds its
+//! unique key, the answer names that task.
 
 use minicbor::{Decode, Encode};
 

@@ -1,4 +1,8 @@
 //! Recurring tasks.
+//!
+//! When clocks change, a fixed time comes once, as in Vixie cron. Lists and ranges such as
+//! `30 2,14` count as fixed times. If the minute or the hour begins with `*`, the schedule follows
+//! the clock.
 
 use croner::{
     Cron,

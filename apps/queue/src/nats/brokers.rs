@@ -2,6 +2,10 @@
 //!
 //! A mesh is meant to have one broker. If it has several, a server exchanges JetStream requests and
 //! deliveries only with servers that use the same broker.
+//!
+//! If a mesh has two brokers, their NATS listeners log a warning and share only core messages. A
+//! node that is in neither broker uses the first one that it met, until that broker has had no NATS
+//! listener for 15 seconds.
 
 use std::{collections::BTreeMap, time::Duration};
 

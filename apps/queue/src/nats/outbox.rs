@@ -1,4 +1,8 @@
 //! The outgoing buffer of one connection.
+//!
+//! A client is cut off if it lets 64 MiB pile up, or takes 10 seconds to read 256 KiB of that
+//! backlog. A slow node is cut off in the same way, and then connects again.
+//! `aether_nats_slow_consumers_total` counts both cases.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

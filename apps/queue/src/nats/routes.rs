@@ -1,4 +1,6 @@
 //! Routes: one stream between each pair of servers, opened by the one with the lower peer id.
+//!
+//! A node that has gone silent is left out of queue groups within 6 seconds.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 

@@ -1,4 +1,8 @@
 //! Finds a message in the dead-letter stream by its original stream and sequence number.
+//!
+//! A dead message no longer counts in a work-queue or interest stream. While its letter is kept, a
+//! get or a delete by the advisory's sequence number still finds the message, with the time at
+//! which it died.
 
 use super::{DEAD_LETTERS, DEAD_SUBJECTS, Message, Retention, Stream};
 use crate::{

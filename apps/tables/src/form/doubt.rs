@@ -1,4 +1,9 @@
 //! Rows that fit their table, but may be no data. Each is judged by itself, wherever it is.
+//!
+//! The label of a row of totals is looked for in the first three cells and the named columns.
+//!
+//! Imports and jobs also warn of a row like the header with some columns renamed. A pipeline
+//! rejects it unless it has `--header-line` or `--columns`.
 
 use super::Form;
 use crate::{row::Row, totals::is_totals_label};

@@ -1,4 +1,7 @@
 //! Where a table ends, if footnotes follow it.
+//!
+//! With `--end-at WORDS`, a table ends above the first row that starts with these words, and a job
+//! doesn't cut the file.
 
 use std::{convert::Infallible, io::Read};
 

@@ -1,4 +1,6 @@
 //! The names of currencies.
+//!
+//! `€` is `EUR`, but `$` isn't `USD`, since many countries use it.
 
 /// The codes of ISO 4217, with some that were in use until lately.
 const CODES: &str = "\

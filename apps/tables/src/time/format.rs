@@ -1,4 +1,7 @@
 //! The ways in which a time is written.
+//!
+//! Ten digits are always seconds. A number of up to eight digits is taken for seconds only by a
+//! pipeline of JSON or of a map's lines, since devices may count from their start.
 
 use std::str::FromStr;
 

@@ -1,4 +1,9 @@
 //! The conditions of a rule, and what they ask about a request.
+//!
+//! Responses that get their lifetime or origin from a conditional rule are stored apart, for the
+//! requests that meet the conditions.
+//!
+//! A host matches whatever its case and port.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,9 @@
 //! Which requests get a fallback page in place of status 404.
+//!
+//! A fallback page replaces status 404, from an origin or a published folder, for a `GET` that
+//! wants a page. A request wants a page if it accepts HTML by name. So does a request from outside
+//! a browser that accepts anything and names no known kind of file. A missing script, style sheet,
+//! picture, font, sound, video or JSON file stays missing.
 
 use http::{Method, header, request::Parts};
 use mime_guess::mime;

@@ -1,4 +1,7 @@
 //! Patterns, and the paths that they match.
+//!
+//! A path with `..` as a segment, however encoded, gets neither a rule's lifetime nor a rule's
+//! origin.
 
 use percent_encoding::percent_decode_str;
 

@@ -1,4 +1,8 @@
 //! Redirects, and the loops that they could form.
+//!
+//! A redirect keeps the whole query, and puts it before any fragment. A rule that completes a loop
+//! is refused. If a loop shows only in a request, or the target is the request's own URL, the edge
+//! serves the request without the redirect.
 
 use http::{Response, StatusCode, Uri, header};
 

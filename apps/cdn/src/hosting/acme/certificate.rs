@@ -1,4 +1,8 @@
 //! A domain's certificate with its key, as it is stored and handed to other edges.
+//!
+//! An edge takes a certificate only if the key and the domain match. The certificate must also be
+//! unexpired, and issued later than the one in use. If the edge can't write a certificate to disk,
+//! it still uses the certificate and hands it on.
 
 use std::sync::Arc;
 

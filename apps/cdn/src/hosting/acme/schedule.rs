@@ -1,5 +1,15 @@
 //! When a certificate is due, and how long failed orders hold up the next, following Let's
 //! Encrypt's integration guide. Does no I/O.
+//!
+//! A certificate is renewed when the authority advises (ARI). Without such advice, it is renewed
+//! after two thirds of its life, or after half if its life is under ten days. The edge that ordered
+//! the certificate goes first. The other edges step in after an eighth of the remaining time, and
+//! after ten minutes at most.
+//!
+//! If an edge can't reach the authority, another edge tries at once, and the first tries again
+//! after 5 seconds to 5 minutes. If an edge dies while ordering, another orders after about ten
+//! seconds. An edge whose clock is wrong logs a warning, and judges certificates by the authority's
+//! clock.
 
 use std::{
     ops::Range,

@@ -8,6 +8,10 @@
 //!
 //! An edge that doesn't answer may have a certificate, or be ordering one. So the fewer edges
 //! answer, the longer an edge waits for them, but never until its certificate expires.
+//!
+//! Without a valid certificate, an edge waits ten seconds if it hears most edges, and otherwise one
+//! to two minutes. A renewal waits only if the edge hears half of the edges or fewer, and for at
+//! most six hours.
 
 #[cfg(test)]
 mod simulation;

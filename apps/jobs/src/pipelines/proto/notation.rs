@@ -1,4 +1,9 @@
 //! How the tables of a part write numbers. No message shows that by itself.
+//!
+//! Without `--decimal`, `1.200` is rejected unless another number in the same message shows the
+//! decimal mark. Where commas separate the cells, a point is assumed unless a part's first mark was
+//! a comma, and decimal commas are rejected if it was a point. A part also keeps each column's
+//! first currency.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Closing windows, and writing their results.
+//!
+//! A result has the shortest spelling of its key among its events. Ties in a top list are decided
+//! by the key.
 
 use std::{cmp::Reverse, fmt::Write as _};
 

@@ -1,4 +1,7 @@
 //! Event times, in milliseconds since 1970.
+//!
+//! When clocks are put back, a time without an offset has two meanings. For a window, a pipeline
+//! first takes the meaning that is within ten minutes of the event's arrival.
 
 use std::time::Duration;
 

@@ -3,6 +3,17 @@
 //! A pull request is served by the server that receives it. A push consumer is served by the server
 //! that rendezvous hashing picks for its id. A *reader* is a consumer that exists only on this
 //! server and stores nothing in the broker.
+//!
+//! Clients can observe these rules:
+//!
+//! - Each delivery is counted in the broker's log before it is sent. A late acknowledgement counts.
+//! - The workers in a push consumer's queue group get equal shares, wherever they are connected.
+//! - A push consumer that has a subscriber can't be moved to another subject or group (error
+//!   10013).
+//! - The messages that a push consumer delivers are not stored in another stream.
+//! - Each node serves the pulls of its own clients in turn, and `num_waiting` and `max_waiting`
+//!   count only those pulls. While messages are scarce, pulls at the leader's node get a larger
+//!   share.
 
 mod inactivity;
 mod registry;

@@ -3,6 +3,10 @@
 //! `program` runs the handler for one task, and `link` connects to the node. This file leases
 //! tasks, renews leases, reports outcomes and handles shutdown: the first signal lets running tasks
 //! finish, the second stops their programs and releases the tasks, and the third exits at once.
+//!
+//! If a task is cancelled or its lease is lost, the worker stops the program at the next renewal,
+//! within a third of the lease. A third signal exits with 130. Under `nohup`, SIGHUP is ignored.
+//! The defaults fit in the 30 seconds that Kubernetes gives a pod.
 
 mod link;
 mod program;

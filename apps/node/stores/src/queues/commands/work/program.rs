@@ -1,4 +1,11 @@
 //! One run of a worker's program: its environment, input and output.
+//!
+//! If the program exits with 0, processes that it left in the background go on, and their output is
+//! read for one more second. After any other status, the worker stops those processes. The attempt
+//! then fails, with the end of stderr as the reason.
+//!
+//! If the worker crashes or gets SIGKILL, a `/bin/sh` that watches the worker kills the program.
+//! The task starts again when its lease ends.
 
 use std::{
     ffi::OsString,
