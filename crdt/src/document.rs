@@ -41,6 +41,6 @@ pub use crate::documents::proto::{
     patch::{Patch, PatchAction, PatchMismatch},
     state::Origin,
     template::{TEXT, Template},
-    typed::{Counter, ShapeError, Text, TypedError},
+    typed::{Counter, MovableList, ShapeError, Text, TypedError},
     view::{View, ViewError},
 };

@@ -336,7 +336,9 @@ impl Document {
         let listing = self.listing.clone();
         self.view(move |view| {
             listing.check_template()?;
-            Ok(view.hydrate_with(&template)?)
+            let value = view.hydrate_with(&template)?;
+            listing.on_read(template.hidden_field(view).ok().flatten());
+            Ok(value)
         })
         .await?
     }

@@ -77,6 +77,11 @@ impl Listing {
         }
     }
 
+    /// Warns of a field that a typed read has found to hide another, or ends that warning.
+    pub(super) fn on_read(&self, hidden_field: Option<String>) {
+        self.space.document_names().set_hidden(&self.record.name, hidden_field);
+    }
+
     /// Called when the document's task ends.
     pub(super) fn on_end(&self) {
         self.space.document_names().in_use.remove(&self.collection);

@@ -20,6 +20,8 @@ pub(crate) struct DocumentNames {
     /// The documents in use, which may have edits that aren't stored yet.
     pub(crate) in_use: BTreeMap<Collection, Record>,
     clashes: BTreeSet<String>,
+    /// The path of a field that hides another, by the name of its document.
+    hidden: BTreeMap<String, String>,
 }
 
 impl DocumentNames {
@@ -40,13 +42,31 @@ impl DocumentNames {
         self.clashes.insert(name.to_owned());
     }
 
-    pub(super) fn problems(&self) -> Vec<Problem> {
-        let kind = ProblemKind::OtherTemplate;
-        self.clashes
-            .iter()
-            .map(|name| Problem { kind, peer: None, message: warning(name) })
-            .collect()
+    /// Records which field of a document was last seen to hide another.
+    pub(crate) fn set_hidden(&mut self, name: &str, path: Option<String>) {
+        let Some(path) = path else { return drop(self.hidden.remove(name)) };
+        if self.hidden.len() < MAX_CLASHES && !self.hidden.contains_key(name) {
+            tracing::warn!("{}", hidden_warning(name, &path));
+            self.hidden.insert(name.to_owned(), path);
+        }
     }
+
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let problem = |kind, message| Problem { kind, peer: None, message };
+        let clash = |name: &String| problem(ProblemKind::OtherTemplate, warning(name));
+        let hidden = |(name, path): (&String, &String)| {
+            problem(ProblemKind::HiddenField, hidden_warning(name, path))
+        };
+        self.clashes.iter().map(clash).chain(self.hidden.iter().map(hidden)).collect()
+    }
+}
+
+fn hidden_warning(name: &str, path: &str) -> String {
+    format!(
+        "the field {path:?} of the document {name:?} was created twice, and one hides the other: \
+         read both with `View::conflicts` and put the field again; keep a field's default the \
+         same in all versions"
+    )
 }
 
 fn warning(name: &str) -> String {

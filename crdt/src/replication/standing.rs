@@ -67,6 +67,8 @@ pub enum ProblemKind {
     Keeper,
     /// Keys of a private space are missing, so reads may miss data.
     Locked,
+    /// A field of a document that was read was created twice, and one hides the other.
+    HiddenField,
 }
 
 impl ProblemKind {
@@ -84,6 +86,7 @@ impl ProblemKind {
             Self::DuplicateKey => "duplicate_key",
             Self::Limit => "limit",
             Self::OtherTemplate => "other_template",
+            Self::HiddenField => "hidden_field",
             Self::Keeper => "keeper",
             Self::Locked => "locked",
         }

@@ -4,7 +4,7 @@ use std::{io::Seek as _, time::Duration};
 
 use aether_crdt::{
     ChangeError, ContentsEvent, ContentsWatch, Document, DocumentError, Space, Spaces,
-    document::{Hydrate, Reconcile, Template, Text},
+    document::{Edit, Hydrate, Kind, ObjId, Reconcile, Template, Text},
 };
 use aether_mesh::Node;
 use tokio::time::timeout;
@@ -146,6 +146,26 @@ async fn another_template_is_an_error_or_a_warning() {
     other.delete().await.unwrap();
     assert_eq!(device.documents(), ["diary"]);
     device.has_tags(&["home"]).await;
+}
+
+#[tokio::test]
+async fn a_list_that_a_changed_default_hides_is_reported_until_it_is_put_again() {
+    let laptop = Device::new().await;
+    let phone = laptop.pair().await;
+    laptop.tag("home").await;
+    let changed = first().migrate(&Note { tags: vec!["new".into()], ..Note::default() }).unwrap();
+    let diary = phone.space.document_from("diary", &changed);
+    push(&diary, "tax").await.unwrap();
+    diary.durable().await.unwrap();
+    laptop.pull(&phone).await;
+    let warnings = async || {
+        laptop.diary().read::<Note>().await.unwrap();
+        laptop.space.warnings().await.unwrap().concat()
+    };
+    until("the warning", async || warnings().await.contains("\"tags\"")).await;
+    let put = |edit: &mut Edit<'_>| edit.put_object(ObjId::Root, "tags", Kind::List);
+    laptop.diary().change(put).await.unwrap();
+    assert_eq!(warnings().await, "");
 }
 
 #[tokio::test]

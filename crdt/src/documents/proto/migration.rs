@@ -151,6 +151,24 @@ fn has_nan(content: &Content) -> bool {
     }
 }
 
+/// Returns what a `*` stands for.
+fn items_of(view: &View<'_>, kind: Kind, object: ObjId) -> Result<Vec<Node>, ViewError> {
+    Ok(match kind {
+        Kind::Map => view.entries(object)?.into_iter().map(|(_, node)| node).collect(),
+        Kind::List => view.items(object)?,
+        Kind::Text => Vec::new(),
+    })
+}
+
+#[cfg(feature = "net")]
+impl Template {
+    /// Returns the path of a migrated field that was created twice, as by versions with different
+    /// defaults. One of the two hides the other, with its edits.
+    pub(crate) fn hidden_field(&self, view: &View<'_>) -> Result<Option<String>, ViewError> {
+        self.fields.hidden(view, &Node::Object(Kind::Map, ObjId::Root))
+    }
+}
+
 impl Fields {
     pub(super) const fn none() -> Self {
         Self { initial: None, named: BTreeMap::new(), each: None }
@@ -218,11 +236,7 @@ impl Fields {
     ) -> Result<(), ViewError> {
         let Node::Object(kind, object) = *node else { return Ok(()) };
         if let Some(each) = &self.each {
-            let items = match kind {
-                Kind::Map => view.entries(object)?.into_iter().map(|(_, node)| node).collect(),
-                Kind::List => view.items(object)?,
-                Kind::Text => Vec::new(),
-            };
+            let items = items_of(view, kind, object)?;
             items.iter().try_for_each(|item| each.find(view, item, Cause::ItemMigration, gaps))?;
         }
         if kind != Kind::Map {
@@ -238,5 +252,31 @@ impl Fields {
             }
         }
         Ok(())
+    }
+
+    #[cfg(feature = "net")]
+    fn hidden(&self, view: &View<'_>, node: &Node) -> Result<Option<String>, ViewError> {
+        let Node::Object(kind, object) = *node else { return Ok(None) };
+        if let Some(each) = &self.each {
+            for item in items_of(view, kind, object)? {
+                if let Some(path) = each.hidden(view, &item)? {
+                    return Ok(Some(format!("{EACH}/{path}")));
+                }
+            }
+        }
+        for (key, field) in self.named.iter().filter(|_| kind == Kind::Map) {
+            if field.initial.as_ref().is_some_and(|initial| !is_mergeable(initial)) {
+                continue;
+            }
+            let path = match &view.conflicts(object, key.as_str())?[..] {
+                [] => None,
+                [(only, _)] => field.hidden(view, only)?.map(|path| format!("{key}/{path}")),
+                _ => Some(key.clone()),
+            };
+            if path.is_some() {
+                return Ok(path);
+            }
+        }
+        Ok(None)
     }
 }

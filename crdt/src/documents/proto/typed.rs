@@ -53,13 +53,14 @@
 //! | a struct, a map with string keys | a map | merged field by field; fields unknown to the type are left unchanged |
 //! | a `Vec` of a type with a `#[key]` | a list | merged: items are matched by key, and merge field by field |
 //! | a `Vec` of a type without | a list | items are matched by index, so inserting one overwrites all after it. Give them keys |
+//! | [`MovableList`] | a list of ranks and values | merged: items merge field by field, also while they are moved |
 //! | [`Text`] | a text | merged character by character |
 //! | [`Counter`] | a counter | the sum |
 //! | any other value, including `String` | a value | one wins; the other is retained as a [conflict](View::conflicts) until the field is written again |
 //!
-//! A keyed item that moves within its list is deleted and recreated, so concurrent writes to it are
-//! lost; use a sort field instead. All list items between the first and last difference are
-//! compared pairwise.
+//! A `Vec` has no move: an item that changes its place is deleted and recreated, so concurrent
+//! writes to it are lost. Use a [`MovableList`] for what users reorder. All items of a `Vec`
+//! between the first and last difference are compared pairwise.
 //!
 //! A document's [`update`](super::state::Document::update) does more than reading and reconciling.
 //! It applies [migrations](super::migration), writes no default that wasn't modified, and moves the
@@ -73,6 +74,7 @@
 
 mod defaults;
 mod doc;
+mod movable;
 mod types;
 mod unknown;
 mod update;
@@ -81,9 +83,12 @@ use std::collections::BTreeSet;
 
 use autosurgeon::{Hydrate, HydrateError, Reconcile, ReconcileError};
 
-pub use self::types::{Counter, Text};
 pub(super) use self::update::{Unwritten, Update};
 use self::{defaults::Defaults, doc::Doc};
+pub use self::{
+    movable::MovableList,
+    types::{Counter, Text},
+};
 use super::{
     body::Body,
     content::{ObjId, Prop},

@@ -8,7 +8,7 @@ use aether_crdt::proto::document::{
     content::{Content, Node, ObjId, Scalar, TextUnit},
     edit::{Edit, EditError},
     template::Template,
-    typed::{Counter, ShapeError, Text, TypedError},
+    typed::{Counter, MovableList, ShapeError, Text, TypedError},
     undo::History,
     view::ViewError,
     weight::DEFAULT_LIMIT,
@@ -378,5 +378,85 @@ fn texts_and_counters_of_autosurgeon_work() {
         one.edit(|edit| edit.splice_text(text, 0, 0, "new")).unwrap();
         let done = one.edit(|edit| edit.reconcile(&stale));
         assert!(matches!(done, Err(EditError::Shape(_))), "{done:?}");
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Hydrate, Reconcile)]
+struct Agenda {
+    cards: MovableList<Card>,
+}
+
+fn rearrange(author: &mut Author, update: impl FnOnce(&mut MovableList<Card>)) -> Vec<Card> {
+    let edit = |edit: &mut Edit<'_>| {
+        let mut agenda: Agenda = edit.hydrate()?;
+        update(&mut agenda.cards);
+        edit.reconcile(&agenda)?;
+        assert_eq!(edit.hydrate::<Agenda>()?, agenda);
+        Ok(())
+    };
+    author.edit(edit).unwrap();
+    author.body.view().unwrap().hydrate::<Agenda>().unwrap().cards.to_vec()
+}
+
+/// Creates two authors whose agenda has four cards. The two in the middle have the same rank.
+fn pair_with_agenda() -> (Author, Author) {
+    let (mut one, mut other) = pair(&board());
+    one.edit(|edit| edit.reconcile(&Agenda::default())).unwrap();
+    rearrange(&mut one, |cards| *cards = [card(0, ""), card(3, "")].into_iter().collect());
+    exchange(&mut one, &mut other);
+    rearrange(&mut one, |cards| cards.insert(1, card(1, "")));
+    rearrange(&mut other, |cards| cards.insert(1, card(2, "")));
+    exchange(&mut one, &mut other);
+    (one, other)
+}
+
+#[test]
+fn any_two_concurrent_moves_keep_each_item_once_with_all_its_edits() {
+    let moves = || (0..4).flat_map(|from| (0..4).map(move |to| (from, to)));
+    for (here, there) in moves().flat_map(|here| moves().map(move |there| (here, there))) {
+        let (mut one, mut other) = pair_with_agenda();
+        for (author, (from, to)) in [(&mut one, here), (&mut other, there)] {
+            let mut expected = rearrange(author, |cards| {
+                cards.iter_mut().for_each(|card| card.votes.add(1));
+            });
+            let moved = expected.remove(from);
+            expected.insert(to, moved);
+            assert_eq!(rearrange(author, |cards| cards.move_item(from, to)), expected);
+        }
+        exchange(&mut one, &mut other);
+        let cards = rearrange(&mut one, |_| {});
+        let mut votes: Vec<_> = cards.iter().map(|card| (card.id, card.votes.value())).collect();
+        votes.sort_unstable();
+        assert_eq!(votes, [(0, 2), (1, 2), (2, 2), (3, 2)], "{here:?} and {there:?}");
+    }
+}
+
+#[test]
+fn a_move_writes_one_rank_and_a_removal_takes_only_its_item() {
+    let (mut one, mut other) = pair_with_agenda();
+    rearrange(&mut one, |cards| cards.move_item(0, 3));
+    assert_eq!(one.body.pending(), 1);
+    rearrange(&mut one, |cards| cards.retain(|card| card.id % 3 == 0));
+    rearrange(&mut other, |cards| {
+        cards[0].text.push_str("kept");
+        cards.move_item(1, 0);
+    });
+    exchange(&mut one, &mut other);
+    assert_eq!(rearrange(&mut one, |_| {}), [card(3, ""), card(0, "kept")]);
+}
+
+#[test]
+fn a_movable_list_can_be_written_over_another_of_any_length() {
+    let (mut source, _) = pair_with_agenda();
+    rearrange(&mut source, |cards| cards.move_item(3, 0));
+    let mut agenda: Agenda = source.body.view().unwrap().hydrate().unwrap();
+    agenda.cards.remove(1);
+    agenda.cards.push(card(9, "new"));
+    for len in 0..7 {
+        let mut target = Author::new(3, TextUnit::CodePoint);
+        let cards = (0..len).map(|id| card(id, "old")).collect();
+        target.edit(|edit| edit.reconcile(&Agenda { cards })).unwrap();
+        target.edit(|edit| edit.reconcile(&agenda)).unwrap();
+        assert_eq!(rearrange(&mut target, |_| {}), *agenda.cards);
     }
 }
