@@ -146,14 +146,18 @@ impl<B: Base> SpaceLog<B> {
     }
 
     /// Starts to wait for the entries that a header cites, and that a lie may have displaced.
-    pub(super) fn await_cited(&mut self, header: &Header) {
+    /// Waits are few, so only a header with a valid signature takes any.
+    pub(super) fn await_cited(&mut self, header: Header) {
         let catalog = self.store.catalog();
         let waits = &mut self.checkpoints.cited;
-        for cited in header.frontier() {
+        let is_new = |cited: &&EntryId| {
             let is_missing = cited.number > catalog.top(&cited.feed);
-            if is_missing && catalog.cut(&cited.feed).is_some() && waits.len() < MAX_CITED {
-                waits.entry(*cited).or_insert(Wait::New);
-            }
+            is_missing && catalog.cut(&cited.feed).is_some() && !waits.contains_key(cited)
+        };
+        let room = MAX_CITED.saturating_sub(waits.len());
+        let new: Vec<_> = header.frontier().iter().filter(is_new).take(room).copied().collect();
+        if !new.is_empty() && header.verify().is_ok() {
+            waits.extend(new.into_iter().map(|cited| (cited, Wait::New)));
         }
     }
 

@@ -66,7 +66,7 @@ impl<B: Base> SpaceLog<B> {
         }
         self.check_parent(&header)?;
         let Some(credentials) = self.check_citations(&header)? else {
-            self.await_cited(&header);
+            self.await_cited(header);
             return Ok(Intake::Rejected);
         };
         if self.is_payload_missing(&header, &payload) || self.exceeds_quota(&header, quota) {
