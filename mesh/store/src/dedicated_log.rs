@@ -23,7 +23,7 @@ impl DedicatedLog {
         let file = Arc::new(Mutex::new(file));
         let (shared, own) = (Arc::clone(shared), Arc::clone(&file));
         let worker = Worker::start("aether-log", queue, move |queue| {
-            queue.run(|group| shared.commit_log(&mut lock(&own), group));
+            queue.run(std::time::Duration::MAX, |group| shared.commit_log(&mut lock(&own), group));
             shared.finish_log(&mut lock(&own));
         })?;
         Ok(Self { file, worker })

@@ -62,6 +62,7 @@ struct FaultState {
     zeros: bool,
     lost_pages: u64,
     timeout: Option<Duration>,
+    journal_age: Option<Duration>,
     /// Whether a sync has failed.
     has_failed: bool,
     /// Byte ranges whose sync failed before the store was reopened, and that haven't been rewritten
@@ -162,12 +163,22 @@ impl Faults {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Resets the state left by an earlier store, except for the commit timeout and the byte ranges
+    /// Resets the state left by an earlier store, except for the times and the byte ranges
     /// whose sync failed.
     pub(crate) fn reset(&self) {
         let mut state = self.state();
-        let (lost, timeout) = (mem::take(&mut state.lost), state.timeout);
-        *state = FaultState { lost, timeout, ..FaultState::default() };
+        let FaultState { lost, timeout, journal_age, .. } = mem::take(&mut *state);
+        *state = FaultState { lost, timeout, journal_age, ..FaultState::default() };
+    }
+
+    /// Shortens the time after which writes leave the journal, from the next opening on.
+    #[cfg(test)]
+    pub(crate) fn set_journal_age(&self, age: Duration) {
+        self.state().journal_age = Some(age);
+    }
+
+    pub(crate) fn journal_age(&self) -> Option<Duration> {
+        self.state().journal_age
     }
 
     pub(crate) fn timeout(&self) -> Option<Duration> {

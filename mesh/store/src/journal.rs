@@ -4,6 +4,7 @@
 //! kinds of invalid batch and fails at others, whether or not the batch was synced. So the store
 //! notes its [progress], and after a crash does the [recovery] itself.
 
+pub(crate) mod age;
 pub(crate) mod batches;
 pub(crate) mod blank;
 pub(crate) mod progress;

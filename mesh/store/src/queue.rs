@@ -12,7 +12,7 @@ use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
-        mpsc::{Receiver, SyncSender, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     },
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -153,10 +153,15 @@ impl Worker {
 }
 
 impl Queue {
-    /// Calls `write` for each group, until the queue is closed and empty.
-    pub(crate) fn run(&self, mut write: impl FnMut(&mut Group) -> Result<(), CommitError>) {
+    /// Calls `write` for each group, until the queue is closed and empty. After each `idle` time
+    /// without a commit, the group is empty.
+    pub(crate) fn run(
+        &self,
+        idle: Duration,
+        mut write: impl FnMut(&mut Group) -> Result<(), CommitError>,
+    ) {
         let mut kept = Group::default();
-        while let Some(mut group) = self.next(kept) {
+        while let Some(mut group) = self.next(kept, idle) {
             let waiting = mem::take(&mut group.waiting);
             *lock(&self.writing) = Some(ActiveWrite { waiting, ticks: 0, is_abandoned: false });
             let result = write(&mut group);
@@ -178,13 +183,17 @@ impl Queue {
     }
 
     /// Returns the next group: the batches waiting for disk space, then any new ones.
-    fn next(&self, mut group: Group) -> Option<Group> {
+    fn next(&self, mut group: Group, idle: Duration) -> Option<Group> {
         let jobs = lock(&self.jobs);
         let waits = !group.batches.is_empty();
         if waits {
             thread::sleep(RETRY_INTERVAL);
         } else {
-            group.push(jobs.recv().ok()?);
+            match jobs.recv_timeout(idle) {
+                Ok(job) => group.push(job),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return None,
+            }
         }
         // While the disk is full, drain the queue, so that each new batch fails or waits too.
         while (waits || !group.is_full())

@@ -11,13 +11,19 @@ use std::{
     time::Duration,
 };
 
+use fjall::AbstractTree as _;
+
 use crate::{
     Batch, Faults, Marker,
     batch::{Change, sort_and_dedup},
     compaction,
     erasure::ANCHOR,
     folder::Folder,
-    journal::{self, progress::Progress},
+    journal::{
+        self,
+        age::{Age, MAX_AGE},
+        progress::Progress,
+    },
     log::LogFile,
     queue::{Group, Queue},
     throttle::{self, Throttle},
@@ -172,7 +178,21 @@ pub(crate) struct Disk {
 
 /// Runs the storage thread until the last handle is dropped and the queue is empty.
 pub(crate) fn run(shared: &Shared, queue: &Queue, mut throttle: Throttle) {
-    queue.run(|group| shared.commit(group, &mut throttle));
+    let max_age = shared.faults().and_then(Faults::journal_age).unwrap_or(MAX_AGE);
+    let journal = || shared.progress().newest();
+    let mut age = Age::new(max_age, journal());
+    queue.run(age.interval(), |group| {
+        if age.is_due(journal()) && shared.blank_old_journals(&mut throttle) {
+            age.on_blanked();
+        }
+        if group.batches.is_empty() {
+            return Ok(());
+        }
+        if group.batches.iter().any(|batch| !batch.changes.is_empty()) {
+            age.on_write(journal());
+        }
+        shared.commit(group, &mut throttle)
+    });
     if let Err(error) = shared.shorten_journals() {
         shared.fail(error);
     }
@@ -521,6 +541,25 @@ impl Shared {
         Ok(())
     }
 
+    /// Returns a change without effect, as the first write to a blank journal.
+    fn anchor(&self) -> Option<Change> {
+        let lacks_anchor = |(_, rows): &(_, fjall::Keyspace)| matches!(rows.get(ANCHOR), Ok(None));
+        let keyspace = self.disk().keyspaces.iter().position(lacks_anchor)?;
+        Some(Change { keyspace, key: ANCHOR.into(), value: None })
+    }
+
+    /// Blanks the journals if the disk has room for their rows, and returns whether it did.
+    fn blank_old_journals(&self, throttle: &mut Throttle) -> bool {
+        let keyspaces = self.all_keyspaces();
+        let bytes = keyspaces.iter().map(|rows| rows.tree.active_memtable().size()).sum();
+        let is_possible = self.is_durable() && self.check_capacity(bytes).is_ok();
+        let Some(anchor) = self.anchor().filter(|_| is_possible) else { return false };
+        let mut group = Group::default();
+        group.batches.push(Batch { changes: vec![anchor], blanks_journals: true, ..Batch::new() });
+        group.sync = true;
+        self.commit(&mut group, throttle).is_ok()
+    }
+
     /// Blanks long journals before closing, since the next start would replay all of them.
     fn shorten_journals(&self) -> Result<(), WriteError> {
         if self.check_poison().is_err() || !self.is_durable() || self.check_power().is_err() {
@@ -531,13 +570,11 @@ impl Shared {
         if len <= MAX_JOURNALS_AT_CLOSE || self.check_capacity(len).is_err() {
             return Ok(());
         }
+        let Some(anchor) = self.anchor() else { return Ok(()) };
         let mut disk = self.disk();
-        let lacks_anchor = |(_, rows): &(_, fjall::Keyspace)| matches!(rows.get(ANCHOR), Ok(None));
-        let Some(keyspace) = disk.keyspaces.iter().position(lacks_anchor) else { return Ok(()) };
         self.flush_logs(&mut disk, true)?;
         if compaction::flush_all(self).map_err(WriteError::Engine)? {
             self.blank_journals()?;
-            let anchor = Change { keyspace, key: ANCHOR.into(), value: None };
             self.write_changes(vec![anchor], &disk.keyspaces).map_err(WriteError::Engine)?;
         }
         Ok(())

@@ -189,3 +189,36 @@ fn a_clean_shutdown_leaves_no_long_journal_to_replay() {
         store.commit(batch, Durability::Buffered).wait().unwrap();
     }
 }
+
+#[test]
+fn a_quiet_store_keeps_its_old_writes_when_its_journal_is_destroyed() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let path = data.join("engine/0.jnl");
+    let faults = Faults::new();
+    faults.set_journal_age(Duration::from_millis(150));
+    let options = Options { faults: Some(faults.clone()), ..Options::default() };
+    let store = Store::open(&data, options).unwrap();
+    fill(&store);
+    let has_only_anchor = || {
+        let journal = journal::read(&path).unwrap();
+        let has = |bytes: &[u8]| journal.windows(bytes.len()).any(|part| part == bytes);
+        has(ANCHOR) && !has(SECRET)
+    };
+    assert!((0..6_000).any(|_| {
+        thread::sleep(Duration::from_millis(10));
+        has_only_anchor()
+    }));
+    write(&store, "other", b"lost", Some(b"too young"));
+    faults.crash(0);
+    drop(store);
+    let journal = journal::read(&path).unwrap();
+    let young = journal.windows(9).position(|part| part == b"too young");
+    let file = fs::File::options().write(true).open(&path).unwrap();
+    file.write_all_at(&[0xaa; 9], young.unwrap_or_default() as u64).unwrap();
+    let damaged = DamagedStore::open(&data, &Options::default()).unwrap();
+    let copy = Store::temporary(Options::default()).unwrap();
+    damaged.copy(&copy, &[]).unwrap();
+    assert!(damaged.is_whole(&copy, "rows", b""));
+    assert!(copy.keyspace("rows").unwrap().get(b"kept").unwrap().is_some());
+}

@@ -44,6 +44,10 @@ impl Progress {
         self.unsynced = Some(Synced { file: self.newest, end: seqno + 1 });
     }
 
+    pub(crate) const fn newest(&self) -> u64 {
+        self.newest
+    }
+
     /// Blanks the journals. The note goes first, since their synced end would seem to be lost.
     pub(crate) fn blank(&mut self) -> io::Result<()> {
         self.unsynced = None;
