@@ -59,6 +59,9 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', conflicts_with = "floors")]
     #[arg(value_parser = clap::value_parser!(u16).range(2..=1000))]
     nodes: Vec<u16>,
+    /// Draw what a node of `mesh` costs at each size into this SVG file
+    #[arg(long, value_name = "FILE")]
+    plot: Option<PathBuf>,
     /// The edit history for `documents` and `crdt`: a sequential editing trace, plain or gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
@@ -300,6 +303,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     let works = options.name.workloads();
     anyhow::ensure!(options.only.is_none() || works == ["distance"], "--only is for `distance`");
     anyhow::ensure!(options.nodes.is_empty() || works == ["mesh"], "--nodes is for `mesh`");
+    anyhow::ensure!(options.plot.is_none() || works == ["mesh"], "--plot is for `mesh`");
     if options.floors && floors::of(works).next().is_none() {
         anyhow::bail!("{} has no floors: leave out --floors", works.join(", "));
     }
@@ -321,6 +325,10 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         report.check_floors(works);
     }
     publish(&report, options.json.as_deref())?;
+    if let Some(path) = &options.plot {
+        std::fs::write(path, mesh::plot::draw(report.rows())?)
+            .with_context(|| format!("can't write the plot to {}", path.display()))?;
+    }
     Ok(report.status())
 }
 

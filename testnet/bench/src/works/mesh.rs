@@ -5,6 +5,7 @@
 //! costs is the traffic that follows it, less that of an idle mesh.
 
 mod nodes;
+pub(crate) mod plot;
 mod trial;
 
 use std::{path::Path, time::Duration};
