@@ -232,6 +232,7 @@ impl Broker {
             let maintenance =
                 maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
             _tasks.spawn_on(maintenance.instrument(span), &runtime);
+            _tasks.spawn_on(Arc::clone(&signals).follow(group.clone()), &runtime);
             let inner = Inner {
                 group,
                 signals,
@@ -323,6 +324,14 @@ impl Broker {
     /// The node is not a voter, or did not take over in time.
     pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), Error> {
         Ok(self.0.group.transfer_leadership(node).await?)
+    }
+
+    /// Sets the number of voters, which learners then fill. Only the leader can do this.
+    ///
+    /// # Errors
+    /// The errors of [`RaftGroup::set_voters`].
+    pub async fn set_voters(&self, voters: u8) -> Result<(), Error> {
+        Ok(self.0.group.set_voters(voters).await?)
     }
 
     /// Sets the size at which new messages and tasks are rejected. Default: 8 GiB.

@@ -73,6 +73,7 @@ impl StateMachine for Machine {
                 "failed to decode a log entry written by a newer release: upgrade this node",
             ));
         }
+        self.0.on_command(context.height);
         apply(state, context.time, ops, &mut |key| self.0.raise(key, context.height))
     }
 }

@@ -24,10 +24,11 @@
 //! In reading order: `protocol` parses and encodes; a `session` executes one connection's
 //! operations; the `router` finds each message's receivers and appends it to their `outbox`;
 //! `connection` does the I/O of a client socket or a route; `routes` keeps the routes open; and
-//! `brokers` tracks which broker each server uses. `jetstream` and `services` are `internal`
-//! clients of the router.
+//! `brokers` tracks which broker each server uses. `jetstream`, `services` and `catch_up` are
+//! `internal` clients of the router.
 
 mod brokers;
+mod catch_up;
 mod connection;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
@@ -152,7 +153,10 @@ impl Door {
     fn run_boxed(self, listener: TcpListener, stop: Stop) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Self { router, routes, options, tls, node } = self;
+            // The first client may be served before JetStream's task has run.
+            jetstream::set_member(&router, options.broker.get().as_ref());
             let mut parts = JoinSet::new();
+            parts.spawn(catch_up::run(Arc::clone(&router)));
             parts.spawn(routes.run(Arc::clone(&router), options.broker.clone()));
             parts.spawn(jetstream::run(
                 Arc::clone(&router),

@@ -12,12 +12,13 @@ use crate::{
     error::Error,
     lock::{Fence, contender, proclamation},
     rpc::{
-        RangeRequest, SortOrder,
+        KeyValue, RangeRequest, SortOrder,
         server::{
             CampaignRequest, CampaignResponse, Done, LeaderKey, LeaderResponse, LockResponse,
             ProclaimRequest, UnlockRequest,
         },
     },
+    store::Store,
 };
 
 /// The time to live of the lease that is granted if a request has none, in seconds, as in etcd.
@@ -82,7 +83,30 @@ pub(super) async fn leader(
     Ok(LeaderResponse { header: caller.header()?, kv })
 }
 
-/// Streams every change of the leader or of its published value, in order.
+/// Reads the leader's key at the first revision after `at` that may have changed it, or at the
+/// current revision if `at` is 0. Also returns that revision.
+async fn leader_after(
+    store: &Store,
+    name: &[u8],
+    at: i64,
+) -> Result<(Option<KeyValue>, i64), Error> {
+    let oldest = contender(name, SortOrder::Ascend, 0);
+    let mut revision = 0;
+    if at > 0 {
+        let events =
+            store.watch(RangeRequest { revision: at + 1, ..oldest.clone() })?.next().await?;
+        revision =
+            events.first().and_then(|event| event.kv.as_ref()).map_or(at, |kv| kv.mod_revision);
+    }
+    let mut found = store.range(RangeRequest { revision, ..oldest }).await?;
+    if at == 0 {
+        revision = found.header.map_or(1, |header| header.revision);
+    }
+    Ok((found.kvs.pop(), revision))
+}
+
+/// Streams every change of the leader or of its published value, in order. If changes are compacted
+/// before this member has read them, the stream goes on with the current leader.
 pub(super) fn observe(
     caller: Caller,
     requests: Messages<CampaignRequest>,
@@ -93,24 +117,13 @@ pub(super) fn observe(
         stream::try_unfold(
             (caller.clone(), name, 0, 0),
             |(caller, name, mut at, reported)| async move {
-                let oldest = contender(&name, SortOrder::Ascend, 0);
                 loop {
-                    if at > 0 {
-                        let mut watch = caller
-                            .store
-                            .watch(RangeRequest { revision: at + 1, ..oldest.clone() })?;
-                        let events = watch.next().await?;
-                        at = events
-                            .first()
-                            .and_then(|event| event.kv.as_ref())
-                            .map_or(at, |kv| kv.mod_revision);
-                    }
-                    let mut found =
-                        caller.store.range(RangeRequest { revision: at, ..oldest.clone() }).await?;
-                    if at == 0 {
-                        at = found.header.map_or(1, |header| header.revision);
-                    }
-                    if let Some(kv) = found.kvs.pop().filter(|kv| kv.mod_revision != reported) {
+                    let (leader, revision) = match leader_after(&caller.store, &name, at).await {
+                        Err(Error::Compacted { .. }) => (None, 0),
+                        found => found?,
+                    };
+                    at = revision;
+                    if let Some(kv) = leader.filter(|kv| kv.mod_revision != reported) {
                         let header = caller.header_at(at);
                         let reported = kv.mod_revision;
                         let response = LeaderResponse { header, kv: Some(kv) };

@@ -265,6 +265,45 @@ async fn a_cancelled_lock_call_does_not_release_the_lock_of_its_retry() {
     assert_eq!(retry.await, (200, json!({"key": "YS83"})));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn observers_and_contenders_outlast_a_snapshot_with_compacted_history() {
+    let mut options = options();
+    options.group.raft.retain = 1;
+    options.group.raft.max_retain = 1;
+    let first = node().await;
+    let store = Store::create(&first, "test", 1, options).await.unwrap();
+    let second = node().await;
+    let learner =
+        Store::join(&second, &store.ticket(&first).await.unwrap(), options).await.unwrap();
+    let ttl = Duration::from_secs(600);
+    let old = store.campaign("a", "old", ttl).await.unwrap();
+    let holder = store.lock("b", ttl).await.unwrap();
+    until("the learner", async || learner.ready().await.is_ok()).await;
+    let client = Client::new(Door::new(learner.clone())).await;
+    let mut leaders = client.send("/v3/election/observe", "", r#"{"name": "YQ=="}"#).await.1;
+    assert_eq!(next(&mut leaders).await["kv"]["value"], "b2xk");
+    client.call("/v3/lease/grant", r#"{"TTL": 600, "ID": 7}"#).await;
+
+    let lag = async {
+        until("the contender", async || learner.get("b/7").await.unwrap().is_some()).await;
+        first.block(second.id()).await.unwrap();
+        soon("the partition", learner.wait_for(|status| status.leader.is_none())).await.unwrap();
+        old.release().await.unwrap();
+        holder.release().await.unwrap();
+        let new = store.campaign("a", "new", ttl).await.unwrap();
+        for _ in 0..20 {
+            store.put("filler", vec![0; 256 << 10]).await.unwrap();
+        }
+        store.compact(store.status().unwrap().revision).await.unwrap();
+        first.unblock(second.id()).await.unwrap();
+        new
+    };
+    let (locked, _new) =
+        tokio::join!(client.call("/v3/lock/lock", r#"{"name": "Yg==", "lease": 7}"#), lag);
+    assert_eq!(locked, (200, json!({"key": "Yi83"})));
+    assert_eq!(next(&mut leaders).await["kv"]["value"], "bmV3");
+}
+
 #[tokio::test]
 async fn shutdown_fails_watches_and_pending_locks_as_unavailable() {
     let store = single().await;

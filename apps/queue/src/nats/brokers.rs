@@ -41,6 +41,11 @@ impl Brokers {
         &self.own
     }
 
+    /// Whether this server uses a broker, even one that it can't reach at the moment.
+    pub(super) const fn has_own(&self) -> bool {
+        self.own.id.is_some()
+    }
+
     /// Records the broker that this node is a member of.
     pub(super) fn set_member(&mut self, id: Option<String>) {
         self.own = Claim { is_member: id.is_some(), id };

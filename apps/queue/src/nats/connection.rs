@@ -111,7 +111,7 @@ async fn read(
             Some(Err(_) | Ok(0)) => return Ok(()),
             Some(Ok(len)) => {
                 room = if len < SMALL_READ { SMALL_READ } else { LARGE_READ };
-                let done = session.on_bytes(&buffer)?;
+                let done = session.on_bytes(&buffer).await?;
                 buffer.advance(done);
                 if let Some(client) = client.filter(|_| done > 0) {
                     client.set_established();

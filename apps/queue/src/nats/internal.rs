@@ -64,7 +64,11 @@ impl Internal {
     }
 
     pub(super) fn send(&self, message: &Message<'_>) -> Delivery {
-        self.router.publish(&self.connection, message, Audience::All)
+        self.send_to(message, Audience::All)
+    }
+
+    pub(super) fn send_to(&self, message: &Message<'_>, audience: Audience<'_>) -> Delivery {
+        self.router.publish(&self.connection, message, audience)
     }
 
     pub(super) fn reply(&self, subject: &[u8], payload: &[u8]) {

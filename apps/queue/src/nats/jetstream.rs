@@ -34,6 +34,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use self::{catalog::Catalog, error::ApiError, feed::Feeds, json::Fields, writes::Write};
 use super::{
+    catch_up,
     internal::{Internal, messages},
     protocol::Message,
     router::{BROKER_GROUP, Kind, Router},
@@ -75,6 +76,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Tells the router which broker this node is a member of.
+pub(super) fn set_member(router: &Router, broker: Option<&Broker>) {
+    let id = broker.map(|broker| broker.0.group.id().to_string());
+    router.with_brokers(|brokers| brokers.set_member(id));
+}
+
 /// Serves the broker that is currently in `slot`, as an [internal](Kind::Internal) or
 /// [read-only](Kind::ReadOnly) client of the router.
 pub(super) async fn run(router: Arc<Router>, slot: BrokerSlot, kind: Kind) -> Infallible {
@@ -82,16 +89,16 @@ pub(super) async fn run(router: Arc<Router>, slot: BrokerSlot, kind: Kind) -> In
     loop {
         let broker = brokers.borrow_and_update().clone();
         let serving = async {
-            let set_member = |id| {
+            let announce = |broker: Option<&Broker>| {
                 if kind == Kind::Internal {
-                    router.with_brokers(|brokers| brokers.set_member(id));
+                    set_member(&router, broker);
                 }
             };
             if let Some(broker) = broker {
-                set_member(Some(broker.0.group.id().to_string()));
+                announce(Some(&broker));
                 Box::pin(serve(Arc::clone(&router), broker, kind)).await;
             }
-            set_member(None);
+            announce(None);
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -205,6 +212,8 @@ impl JetStream {
     async fn call(&self, call: String, reply: Vec<u8>, body: Vec<u8>) {
         if let Some(rest) = call.strip_prefix("DIRECT.GET.") {
             return self.direct_get(rest, &reply, &body).await;
+        } else if call == catch_up::CALL && !self.client.is_read_only() {
+            return self.catch_up(&reply).await;
         }
         let plain = ["INFO", "STREAM.DELETE.", "CONSUMER.INFO.", "CONSUMER.DELETE."];
         let body =

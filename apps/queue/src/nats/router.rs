@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use self::table::{Subscription, Table};
 use super::{
     brokers::Brokers,
+    catch_up::Rounds,
     metrics::Metrics,
     outbox::Outbox,
     protocol::{Message, Refusal},
@@ -94,6 +95,8 @@ pub(super) enum Audience<'a> {
     Groups(&'a [&'a [u8]]),
     /// Only the sender's own subscriptions.
     Sender,
+    /// Every subscription in the mesh that is in [`BROKER_GROUP`], and so no client's.
+    Servers,
 }
 
 /// The result of publishing a message.
@@ -118,6 +121,7 @@ pub(super) struct Router {
     /// The client addresses that servers advertise, by route id. Key 0 is this server.
     pub(super) urls: watch::Sender<BTreeMap<u64, String>>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) rounds: Rounds,
 }
 
 impl Delivery {
@@ -162,7 +166,12 @@ impl Router {
         let subscribed = std::array::from_fn(|_| Notify::new());
         let urls = watch::Sender::new(url.into_iter().map(|url| (0, url)).collect());
         let rank = rank(node.id());
-        Self { table, numbers, dice, subscribed, node: node.clone(), rank, urls, metrics }
+        let rounds = Rounds::default();
+        Self { table, numbers, dice, subscribed, node: node.clone(), rank, urls, metrics, rounds }
+    }
+
+    pub(super) fn has_broker(&self) -> bool {
+        self.read().has_broker()
     }
 
     /// Whether this node has the reader role in a closed mesh. Other servers then drop its
@@ -320,6 +329,7 @@ impl Router {
                 Audience::All => sender.has_echo || to.id != sender.id,
                 Audience::Groups(groups) => !to.is_route() && groups.binary_search(&group).is_ok(),
                 Audience::Sender => to.id == sender.id,
+                Audience::Servers => group == BROKER_GROUP.as_bytes(),
             };
             match (is_meant, group, to.is_route()) {
                 (false, ..) => {}
@@ -329,7 +339,8 @@ impl Router {
             }
         });
         members.sort_by_key(|&member| (&member.group, member.connection.is_route()));
-        for group in members.chunk_by(|one, other| one.group == other.group) {
+        let is_shared = !matches!(audience, Audience::Servers);
+        for group in members.chunk_by(|one, other| is_shared && one.group == other.group) {
             if let Some(member) = self.share(sender, group, |near| delivery.give(near, message)) {
                 let to = &member.connection;
                 let (_, groups) = routes.entry(to.id).or_insert((to, Vec::new()));

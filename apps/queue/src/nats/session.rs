@@ -247,17 +247,28 @@ impl Session {
 
     /// Executes the complete operations in `bytes` and returns the number of bytes consumed. After
     /// an error, the connection must be closed.
-    pub(super) fn on_bytes(&mut self, bytes: &[u8]) -> Result<usize, Refusal> {
+    pub(super) async fn on_bytes(&mut self, bytes: &[u8]) -> Result<usize, Refusal> {
         let mut done = 0;
+        let mut has_caught_up = false;
         self.unanswered_pings = 0;
         while let Some((op, len)) = parse(&bytes[done..], self.is_route())? {
-            self.on_op(op)?;
             done += len;
+            let Some(request) = self.on_op(op)? else { continue };
+            // A stream that this server doesn't know yet may have the subject. Later operations
+            // wait too, which keeps their order. They have arrived, so one wait does for all.
+            if !std::mem::replace(&mut has_caught_up, true) {
+                self.router.catch_up().await;
+                if self.deliver(&request, Audience::All) {
+                    continue;
+                }
+            }
+            self.send_no_responders(&request);
         }
         Ok(done)
     }
 
-    fn on_op(&mut self, op: Op<'_>) -> Result<(), Refusal> {
+    /// Executes an operation. Returns its message if that is a client's request without a receiver.
+    fn on_op<'a>(&mut self, op: Op<'a>) -> Result<Option<Message<'a>>, Refusal> {
         match op {
             Op::Connect { json } if self.is_route() => self.on_route_connect(json)?,
             Op::Connect { json } => self.on_connect(json)?,
@@ -296,9 +307,18 @@ impl Session {
                     names.take(MAX_GROUPS).map(<[u8]>::trim_ascii_end).collect();
                 self.deliver(&message, Audience::Groups(&names));
             }
-            Op::Publish { message, .. } => self.publish(&message),
+            Op::Publish { message, .. } if self.is_pedantic && !is_literal(message.subject) => {
+                self.refuse(Refusal::InvalidPublish);
+            }
+            Op::Publish { message, .. } => {
+                self.acknowledge();
+                self.router.metrics.published.inc();
+                if !self.deliver(&message, Audience::All) && message.reply.is_some() {
+                    return Ok(Some(message));
+                }
+            }
         }
-        Ok(())
+        Ok(None)
     }
 
     fn acknowledge(&self) {
@@ -350,14 +370,8 @@ impl Session {
         Ok(())
     }
 
-    fn publish(&mut self, message: &Message<'_>) {
-        if self.is_pedantic && !is_literal(message.subject) {
-            return self.refuse(Refusal::InvalidPublish);
-        }
-        self.acknowledge();
-        self.router.metrics.published.inc();
-        let has_receiver = self.deliver(message, Audience::All);
-        if let Some(subject) = message.reply.filter(|_| self.wants_503 && !has_receiver) {
+    fn send_no_responders(&mut self, message: &Message<'_>) {
+        if let Some(subject) = message.reply.filter(|_| self.wants_503) {
             let headers =
                 &[b"NATS/1.0 503\r\nNats-Subject: ", message.subject, b"\r\n\r\n"].concat();
             self.deliver(&Message { subject, headers, ..Message::default() }, Audience::Sender);

@@ -9,6 +9,7 @@ mod dead_letters;
 mod door;
 mod jetstream;
 mod jobs;
+mod lagging;
 mod reserved;
 mod roles;
 

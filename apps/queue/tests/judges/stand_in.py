@@ -83,9 +83,6 @@ def main() -> None:
         others = [other.ready() for other in others]
         if is_new:
             form_broker(node, *others)
-        else:
-            # A read waits for a leader. Until then the node may not know its newest streams.
-            node.queue("list")
     report_ready(int(flags["m"]))
 
 

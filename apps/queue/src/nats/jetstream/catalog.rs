@@ -18,13 +18,15 @@ use crate::{
         rows::{Key, Rows},
         streams::{CATALOG, StreamRow, changed},
     },
-    nats::router::BROKER_GROUP,
+    nats::{protocol, router::Audience},
     streams::{DEAD_LETTERS, Message, Start},
 };
 
 /// The marker that follows the stream name in the sid of a `no_ack` stream's subscription.
 /// Publishers to such a stream get no reply.
 pub(super) const SILENT: &str = "silent/";
+/// The broker's queue group for the subjects of streams.
+pub(super) const STREAMS_GROUP: &str = "$JS.STREAMS";
 
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
@@ -51,6 +53,14 @@ impl JetStream {
         Ok(self.broker.look(update)?.1)
     }
 
+    /// Replies to a server once the subscriptions reflect all that was committed before.
+    pub(super) async fn catch_up(&self, inbox: &[u8]) {
+        if self.broker.snapshot().await.is_ok() && self.update_catalog().is_ok() {
+            let reply = protocol::Message { subject: inbox, ..Default::default() };
+            self.client.send_to(&reply, Audience::Servers);
+        }
+    }
+
     fn update_stream(&self, rows: &dyn Rows, catalog: &mut Catalog, name: String) {
         let (old, newest) = catalog.streams.remove(&name).unwrap_or_default();
         let Some(row) = rows.load::<StreamRow>(&name) else {
@@ -63,11 +73,10 @@ impl JetStream {
             .iter()
             .map(|subject| (format!("{name}/{mode}{subject}"), subject.clone()));
         let new = sids.collect::<BTreeSet<_>>();
-        let group = format!("{BROKER_GROUP}.STREAMS");
         // Subscribe before unsubscribing. While the old and new subscriptions overlap, the queue
         // group prevents duplicates.
         new.difference(&old)
-            .for_each(|(sid, subject)| self.client.subscribe(sid, subject, Some(&group)));
+            .for_each(|(sid, subject)| self.client.subscribe(sid, subject, Some(STREAMS_GROUP)));
         old.difference(&new).for_each(|(sid, _)| self.client.unsubscribe(sid));
         let ids = || row.consumers.values().map(|(id, _)| *id);
         for consumer in

@@ -138,9 +138,7 @@ async fn run(server: Arc<JetStream>, feed: Arc<Feed>) {
         let is_idle = match round {
             Ok(is_idle) => is_idle,
             Err(Error::NotFound(..)) => {
-                let gone =
-                    driver.pulls.drain(..).filter(|_| driver.notes.deliver_subject.is_none());
-                gone.for_each(|pull| server.client.status(&pull.inbox, "409 Consumer Deleted"));
+                driver.release_pulls().await;
                 // The name may already belong to a new consumer, so resolve it again.
                 driver.id = None;
                 driver.unbound_since = None;
@@ -184,6 +182,23 @@ impl Driver<'_> {
         Ok(())
     }
 
+    /// Ends the pull requests of a deleted consumer, unless another has its name. They then go to
+    /// that one: this member may have lagged, and admitted requests that were made for it.
+    async fn release_pulls(&mut self) {
+        let mut pulls = std::mem::take(&mut self.pulls);
+        pulls.retain(|_| self.notes.deliver_subject.is_none());
+        if self.id.is_some() && !pulls.is_empty() {
+            let found = self.server.broker.read(|rows| self.feed.consumer.find(rows)).await;
+            if !matches!(found, Err(Error::NotFound(..))) {
+                lock(&self.feed.state).arrivals.splice(..0, pulls);
+                return;
+            }
+        }
+        for pull in pulls {
+            self.server.client.status(&pull.inbox, "409 Consumer Deleted");
+        }
+    }
+
     fn view(&mut self, rows: &dyn Rows) -> Result<View, Error> {
         let gone = || missing(Kind::Consumer, &self.feed.consumer.name);
         let (config, view) = if let Some(id) = self.id {
@@ -223,7 +238,9 @@ impl Driver<'_> {
         let subscribed =
             server.client.router.subscribed(subject.as_deref().unwrap_or("").as_bytes());
         let subscribed = pin!(subscribed.notified());
-        self.admit();
+        if !self.admit() {
+            return server.broker.snapshot().await.map(|_| false);
+        }
         let is_served = view.available > 0 && self.serve(view.available).await?;
         if !is_served && self.pulls.iter().any(|pull| pull.ends_when_dry() && !pull.is_synced) {
             // This member may lag. Catch up with the leader before reporting "no messages".
@@ -252,13 +269,24 @@ impl Driver<'_> {
         Ok(false)
     }
 
-    /// Admits new pull requests, and drops those whose clients are gone.
-    fn admit(&mut self) {
+    /// Admits new pull requests, and drops those whose clients are gone. Returns `false` if this
+    /// member must first catch up with the leader, because settings that may be old forbid one.
+    fn admit(&mut self) -> bool {
         let client = &self.server.client;
         let now = self.server.clock.now();
         let (arrivals, is_confirmed) = {
             let mut state = lock(&self.feed.state);
-            (std::mem::take(&mut state.arrivals), std::mem::take(&mut state.is_confirmed))
+            let is_doubted = |pull: &Pull| {
+                self.id.is_some() && !pull.is_synced && pull.refusal(&self.notes, 0).is_some()
+            };
+            let doubted = state.arrivals.iter().position(is_doubted);
+            if doubted == Some(0) {
+                state.arrivals.iter_mut().for_each(|pull| pull.is_synced = true);
+                return false;
+            }
+            let later = doubted.map(|at| state.arrivals.split_off(at)).unwrap_or_default();
+            doubted.inspect(|_| self.feed.wake.notify_one());
+            (std::mem::replace(&mut state.arrivals, later), std::mem::take(&mut state.is_confirmed))
         };
         if let Some(bytes) = self.asked.take_if(|_| is_confirmed) {
             self.unconfirmed -= bytes;
@@ -287,6 +315,7 @@ impl Driver<'_> {
                 None => self.pulls.push_back(pull),
             }
         }
+        true
     }
 
     /// Divides the available messages among the pull requests. Returns whether anything was fetched

@@ -8,21 +8,27 @@ use serde_json::json;
 
 use super::{
     JetStream,
+    catalog::{SILENT, STREAMS_GROUP},
     error::{ApiError, check},
     json::Fields,
 };
 use crate::{
     broker::Pending,
     error::{Error, Kind},
-    machine::op::{Ack, ConsumerOp, Op, Receipt, Reply, StreamOp, TaskOp, TaskReply},
-    model::message::trace_in,
-    nats::protocol::Message,
+    machine::{
+        op::{Ack, ConsumerOp, Op, Receipt, Reply, StreamOp, TaskOp, TaskReply},
+        streams::StreamRow,
+    },
+    model::{message::trace_in, stream::passes},
+    nats::{protocol::Message, router::Audience},
     streams::{NewMessage, Published, Rollup, headers},
     tasks::{Pushed, TaskSpec},
 };
 
 /// Prefixes of headers that request unsupported features.
 const NOT_OFFERED: [&str; 4] = ["Nats-Schedule", "Nats-Batch-", "Nats-Incr", "Nats-Required-"];
+/// The error code for a `Nats-Expected-Stream` that names another stream.
+const OTHER_STREAM: u16 = 10060;
 
 /// A submitted operation whose reply has not been sent yet.
 pub(super) struct Write {
@@ -30,6 +36,10 @@ pub(super) struct Write {
     reply: Option<Vec<u8>>,
     /// The stream or queue to name in the reply, or `None` for an acknowledgement.
     name: Option<String>,
+    /// Whether the stream sends no replies.
+    is_silent: bool,
+    /// The message for a stream, which is needed again if its subject has moved to another.
+    message: Option<NewMessage>,
     span: Span,
 }
 
@@ -64,7 +74,7 @@ pub(super) fn read_message(
         match name {
             "Nats-Msg-Id" => new.id = Some(value.to_owned()),
             "Nats-Expected-Stream" => {
-                check(value == stream, 10060, "expected stream does not match")?
+                check(value == stream, OTHER_STREAM, "expected stream does not match")?
             }
             "Nats-Expected-Last-Sequence" => new.expect_last = Some(number(name, value)?),
             "Nats-Expected-Last-Subject-Sequence" => expected = Some(number(name, value)?),
@@ -139,6 +149,7 @@ impl JetStream {
             Span::remote(parent, SpanKind::Producer, format_args!("{verb} {name}"))
         };
         let mut span = Span::default();
+        let mut is_silent = false;
         let (op, name) = match sid.split_once('/')? {
             ("", "ack") => {
                 let (stream, consumer, receipt) = read_receipt(subject)?;
@@ -160,7 +171,7 @@ impl JetStream {
                 (read_task(queue, message).map(push), Some(queue))
             }
             (stream, rest) => {
-                reply = reply.filter(|_| !rest.starts_with(super::catalog::SILENT));
+                is_silent = rest.starts_with(SILENT);
                 span = begin("publish", stream);
                 span.set("messaging.system", "nats");
                 span.set("messaging.destination.name", subject);
@@ -168,12 +179,38 @@ impl JetStream {
                 (read_message(stream, subject, message).map(publish), Some(stream))
             }
         };
-        let outcome = op.map(|op| self.broker.submit(&op));
-        Some(Write { outcome, reply, name: name.map(str::to_owned), span })
+        let outcome = op.as_ref().map(|op| self.broker.submit(op)).map_err(ApiError::clone);
+        let message = match op {
+            Ok(Op::Stream(_, StreamOp::Publish(new))) => Some(new),
+            Err(error) if error.err_code == OTHER_STREAM => {
+                let headers = message.headers.to_vec();
+                Some(NewMessage { headers, ..NewMessage::new(subject, message.payload) })
+            }
+            _ => None,
+        };
+        Some(Write { outcome, reply, name: name.map(str::to_owned), is_silent, message, span })
+    }
+
+    /// Routes a refused message anew if `stream` doesn't have its subject, since this member may
+    /// have lagged when it chose that stream. Returns whether it did.
+    fn reroute(&self, stream: &String, new: &NewMessage, reply: Option<&[u8]>) -> bool {
+        let row = self.broker.local(|rows| rows.load::<StreamRow>(stream));
+        let has_subject = |row: StreamRow| passes(&row.config.subjects, &new.subject);
+        if row.map_or(true, |row| row.is_some_and(has_subject)) || self.update_catalog().is_err() {
+            return false;
+        }
+        let NewMessage { subject, headers, payload, .. } = new;
+        let message = Message { subject: subject.as_bytes(), reply, headers, payload, alias: None };
+        let streams = Audience::Groups(&[STREAMS_GROUP.as_bytes()]);
+        if !self.client.send_to(&message, streams).has_receiver {
+            reply.inspect(|reply| self.client.status(reply, "503"));
+        }
+        true
     }
 
     /// Waits for the outcome of a write and replies to its sender.
-    pub(super) async fn answer(&self, Write { outcome, reply, name, mut span }: Write) {
+    pub(super) async fn answer(&self, write: Write) {
+        let Write { outcome, reply, name, is_silent, message, mut span } = write;
         let outcome = match outcome {
             Ok(pending) => Ok(span.finish(pending.await)),
             Err(error) => {
@@ -181,7 +218,16 @@ impl JetStream {
                 Err(error)
             }
         };
-        let Some(reply) = reply else { return };
+        if let (Some(stream), Some(message)) = (&name, &message)
+            && match &outcome {
+                Ok(applied) => matches!(applied, Err(Error::NotFound(..) | Error::Invalid(_))),
+                Err(_) => self.broker.snapshot().await.is_ok(),
+            }
+            && self.reroute(stream, message, reply.as_deref())
+        {
+            return;
+        }
+        let Some(reply) = reply.filter(|_| !is_silent) else { return };
         let (sequence, is_duplicate) = match outcome {
             Ok(Ok(Reply::Published(Published { sequence: number, is_duplicate })))
             | Ok(Ok(Reply::Task(TaskReply::Pushed(Pushed { id: number, is_duplicate })))) => {

@@ -104,6 +104,10 @@ impl Table {
         self.routes.values()
     }
 
+    pub(super) const fn has_broker(&self) -> bool {
+        self.brokers.has_own()
+    }
+
     fn announce(&self, write: impl Fn(&mut Vec<u8>)) {
         self.routes().for_each(|route| _ = route.push(&write));
     }
