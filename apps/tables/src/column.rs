@@ -6,7 +6,11 @@ use std::collections::BTreeMap;
 use minicbor::{Decode, Encode};
 use serde_json::{Value, json};
 
-use crate::{exact_json, numbers::Amount, text::Diagnostic};
+use crate::{
+    exact_json,
+    numbers::{Amount, is_missing},
+    text::Diagnostic,
+};
 
 /// A decimal separator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -39,6 +43,7 @@ impl Kind {
     /// Parses a cell as this type.
     pub(crate) fn read(self, cell: &str) -> Option<Value> {
         match self {
+            Self::Number(_) if is_missing(cell.as_bytes()) => Some(Value::Null),
             Self::Number(decimal) => number(cell, decimal),
             Self::Json => exact_json::value(cell.as_bytes()).ok(),
             Self::Bool => boolean(cell),
@@ -54,6 +59,9 @@ pub(crate) struct Column {
     no_json: Option<Cell>,
     no_bool: Option<Cell>,
     number: Option<Cell>,
+    /// A word for a missing value that isn't JSON, such as `n/a`. It is null only among numbers.
+    missing: Option<Cell>,
+    has_null: bool,
     /// A number with a percent sign.
     percentage: Option<Cell>,
     /// The first currency, and its cell.
@@ -84,6 +92,14 @@ impl Column {
         let keep = |first: &mut Option<Cell>| {
             first.get_or_insert_with(|| (at, cell.to_owned()));
         };
+        if is_missing(cell.as_bytes()) {
+            keep(&mut self.no_bool);
+            match cell.trim() {
+                "null" => self.has_null = true,
+                _ => keep(&mut self.missing),
+            }
+            return;
+        }
         let amounts = [Decimal::Point, Decimal::Comma].map(|mark| mark.amount(cell.as_bytes()));
         let numbers = amounts.each_ref().map(|amount| value(amount.as_ref()?));
         let amount = amounts.iter().flatten().next();
@@ -162,7 +178,11 @@ impl Column {
         Some(Diagnostic::new(*at, why))
     }
 
-    /// Whether all cells are JSON.
+    pub(crate) const fn has_number(&self) -> bool {
+        self.number.is_some()
+    }
+
+    /// Whether all cells are JSON, or missing values.
     pub(crate) const fn is_json(&self) -> bool {
         self.no_json.is_none()
     }
@@ -191,7 +211,8 @@ impl Column {
         if self.is_versions() || self.objection().is_some() {
             return Ok(Kind::Text);
         }
-        if let [None, None] = &self.no_number {
+        let has_missing = self.has_null || self.missing.is_some();
+        if matches!(self.no_number, [None, None]) && (self.has_number() || !has_missing) {
             return match (&self.ambiguous, decimal) {
                 (None, _) => Ok(Kind::Number(Decimal::Point)),
                 (Some(_), Some(decimal)) => Ok(Kind::Number(decimal)),
@@ -201,7 +222,8 @@ impl Column {
                 )),
             };
         }
-        Ok(match (self.inferred_decimal(), &self.no_json, &self.json, &self.no_bool) {
+        let no_json = self.no_json.iter().chain(&self.missing).min();
+        Ok(match (self.inferred_decimal(), no_json, &self.json, &self.no_bool) {
             (Some(decimal), ..) => Kind::Number(decimal),
             (None, None, ..) => Kind::Json,
             (None, Some((at, cell)), Some((_, json)), _) => {
@@ -214,6 +236,16 @@ impl Column {
             (.., None) => Kind::Bool,
             _ => Kind::Text,
         })
+    }
+
+    /// Returns a warning if reading the cells as `kind` turns a word such as `n/a` into null.
+    pub(crate) fn missing_warning(&self, kind: Kind) -> Option<Diagnostic> {
+        let (at, cell) = self.missing.as_ref().filter(|_| matches!(kind, Kind::Number(_)))?;
+        let why = format!(
+            "{cell:?} and other missing values among numbers are imported as null; pass --text to \
+             keep them"
+        );
+        Some(Diagnostic::new(*at, why))
     }
 
     /// Returns a warning if reading the cells as `kind` may surprise the user.

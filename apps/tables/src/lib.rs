@@ -56,7 +56,7 @@ pub use self::{
     },
     hints::Hints,
     layout::Layout,
-    numbers::{Amount, Evidence},
+    numbers::{Amount, Evidence, is_missing},
     row::{Flaw, OwnedRow, Row},
     table::{BadLine, Entry, Options, Table},
     text::{Decoder, Encoding, Text, needs_decoder},

@@ -10,6 +10,14 @@ use crate::column::Decimal;
 
 /// The hyphen, the minus sign, and the dash that word processors put in their place.
 const MINUS: [char; 3] = ['-', '\u{2212}', '\u{2013}'];
+/// Cells that stand for a missing value, in any case.
+const MISSING: [&[u8]; 8] = [b"", b"NA", b"N/A", b"#N/A", b"NaN", b"null", b"\\N", b"-"];
+
+/// Whether a cell stands for a missing number: it is empty, `NA` or the like.
+#[inline]
+pub fn is_missing(cell: &[u8]) -> bool {
+    MISSING.iter().any(|missing| cell.trim_ascii().eq_ignore_ascii_case(missing))
+}
 
 /// A cell that is a number.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 
 use serde_json::{Map, Value};
 
-use self::header::{Header, Line};
+use self::header::{Header, Line, footnote_advice};
 use crate::{
     column::{Column, Decimal, Kind},
     error::Error,
@@ -87,6 +87,14 @@ pub struct Table {
     guesses: Vec<String>,
 }
 
+/// What a table's cells tell.
+struct Observed {
+    columns: Vec<Column>,
+    warnings: Vec<Diagnostic>,
+    /// The warning for the first empty cell in the value column, if that has numbers.
+    valueless: Option<Diagnostic>,
+}
+
 impl Table {
     /// Locates the table in a text and infers its column types, which reads the whole text. Also
     /// returns any warnings, each of which starts with its line number.
@@ -115,8 +123,8 @@ impl Table {
         &self.guesses
     }
 
-    /// Scans all cells, and returns what they tell about each column, and any warnings.
-    fn observe(&self) -> Result<(Vec<Column>, Vec<Diagnostic>), Diagnostic> {
+    /// Scans all cells.
+    fn observe(&self) -> Result<Observed, Diagnostic> {
         let mut columns = Vec::new();
         let mut warnings = Vec::new();
         let mut totals = None;
@@ -131,6 +139,7 @@ impl Table {
         let mut padded = None;
         let mut repeated = None;
         let mut joined = None;
+        let mut valueless = None;
         for line in self.lines()? {
             let (at, written, line) = line?;
             if matches!(line, Line::Header) {
@@ -143,6 +152,9 @@ impl Table {
             let key = &row[self.header.key];
             if key != key.trim() && self.header.unescape(key).is_none() {
                 padded.get_or_insert(at);
+            }
+            if self.header.lacks_value(&row, &self.options) {
+                valueless.get_or_insert_with(|| (at, key.trim().to_owned()));
             }
             let doubt = self.header.form.doubt(&written.row());
             if doubt == Some(Doubt::Header) {
@@ -163,12 +175,16 @@ impl Table {
             let why = format!("{key:?} is imported as a key, but looks like a totals row");
             warnings.push(Diagnostic::new(at, why));
         }
-        Ok((columns, warnings))
+        let valueless = valueless.map(|(at, key)| {
+            let advice = footnote_advice(&key);
+            Diagnostic::new(at, format!("{key:?} has no value, so it is imported as null{advice}"))
+        });
+        Ok(Observed { columns, warnings, valueless })
     }
 
     /// Infers each column's type, and returns any warnings.
     fn infer_kinds(&mut self) -> Result<Vec<Diagnostic>, Diagnostic> {
-        let (columns, mut warnings) = self.observe()?;
+        let Observed { columns, mut warnings, valueless } = self.observe()?;
         let given = self.options.decimal.or(self.options.hints.decimal);
         let mut guessed = None;
         if self.options.is_text {
@@ -188,6 +204,7 @@ impl Table {
                 .then_some(Decimal::Point);
             self.kinds[index] = column.kind(given.or(proved).or(usual))?;
             warnings.extend(column.warning(self.kinds[index]));
+            warnings.extend(column.missing_warning(self.kinds[index]));
             if let Kind::Number(mark) = self.kinds[index]
                 && given.is_none()
                 && (mark == Decimal::Comma || column.is_ambiguous())
@@ -195,6 +212,11 @@ impl Table {
                 guessed = Some(mark);
             }
         }
+        let has_numbers = |index: usize| {
+            matches!(self.kinds[index], Kind::Number(_)) && columns[index].has_number()
+        };
+        self.header.may_lack_values = self.header.value.is_some_and(has_numbers);
+        warnings.extend(valueless.filter(|_| self.header.may_lack_values));
         self.guesses.extend(guessed.map(|mark| format!("--decimal {mark}")));
         Ok(warnings)
     }

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, cmp::Ordering, fmt};
 
+pub(crate) use aether_tables::is_missing;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 /// The furthest that a number's last digit may be from the point. That of a float is within 340.
@@ -22,8 +23,6 @@ const POWERS: [i128; PLAIN_SCALE as usize + 1] = {
 };
 /// Added to an exponent, so that it has three digits and no sign.
 const SORTABLE_BIAS: i16 = 500;
-/// Cells that stand for a missing value, in any case.
-const MISSING: [&[u8]; 8] = [b"", b"NA", b"N/A", b"#N/A", b"NaN", b"null", b"\\N", b"-"];
 
 /// Why values can't be folded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -197,11 +196,6 @@ const fn power(places: i16) -> i128 {
 
 const fn invert(digit: u8) -> u8 {
     (b'0' + b'9').wrapping_sub(digit)
-}
-
-/// Whether a cell is empty, `NA` or the like.
-pub(crate) fn is_missing(cell: &[u8]) -> bool {
-    MISSING.iter().any(|missing| cell.trim_ascii().eq_ignore_ascii_case(missing))
 }
 
 /// Writes JSON's `7.0` and `7e0` as `7`. Leaves all but numbers as they are.

@@ -27,6 +27,8 @@ pub(super) struct Header {
     pub(super) has_title: bool,
     /// Where the footnotes begin.
     pub(super) end: Option<u64>,
+    /// Whether the value column may hold numbers, among which an empty cell is a missing value.
+    pub(super) may_lack_values: bool,
 }
 
 /// What a row below the header is.
@@ -81,7 +83,8 @@ impl Header {
         let footnotes = form.read(rows, &options.hints, may_have_rule, |_| Ok::<_, Error>(()));
         // Reading the rows fails likewise, and names the line.
         let end = footnotes.ok().flatten().map(|footnotes| top + footnotes.offset);
-        Ok(Self { key: form.columns[0], form, lines, value, is_exported, has_title, end })
+        let key = form.columns[0];
+        Ok(Self { key, form, lines, value, is_exported, has_title, end, may_lack_values: true })
     }
 
     /// Unescapes a cell that `aether map export` has [escaped](crate::csv_writer::escape).
@@ -132,13 +135,21 @@ impl Header {
             }
             (None, key) => key,
         };
-        if !options.is_text && self.value.is_some_and(|index| row[index].trim().is_empty()) {
-            // One word is far more often a key than a footnote.
-            let advice = if key.contains([' ', ':']) { end_advice(key) } else { String::new() };
+        if !self.may_lack_values && self.lacks_value(row, options) {
+            let advice = footnote_advice(key);
             return Err(format!(
                 "{key:?} has no value: write null, or pass --text for an empty string{advice}"
             ));
         }
         Ok(key)
     }
+
+    pub(super) fn lacks_value(&self, row: &[String], options: &Options) -> bool {
+        !options.is_text && self.value.is_some_and(|index| row[index].trim().is_empty())
+    }
+}
+
+/// Returns the advice for a row without a value. One word is far more often a key than a footnote.
+pub(super) fn footnote_advice(key: &str) -> String {
+    if key.contains([' ', ':']) { end_advice(key) } else { String::new() }
 }

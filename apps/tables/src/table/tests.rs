@@ -100,6 +100,11 @@ fn values_are_what_they_look_like_column_by_column() {
         (["12345678901234567890123", "1"], json!(["12345678901234567890123", "1"])),
         (["TRUE", "False"], json!([true, false])),
         (["true", "36"], json!([true, 36])),
+        (["n/a", "36,5"], json!([null, 36.5])),
+        (["NA", "DE"], json!(["NA", "DE"])),
+        (["NA", "-"], json!(["NA", "-"])),
+        (["null", "null"], json!([null, null])),
+        (["TRUE", "n/a"], json!(["TRUE", "n/a"])),
         (["yes", "no"], json!(["yes", "no"])),
         (["Ada Lovelace", " Smith "], json!(["Ada Lovelace", "Smith"])),
         (["two\nlines", "say \"no\""], json!(["two\nlines", "say \"no\""])),
@@ -120,7 +125,9 @@ fn values_are_what_they_look_like_column_by_column() {
 #[test]
 fn what_is_taken_in_one_of_several_ways_is_said() {
     for (text, message) in [
-        ("key,value\nada,36\nbob,n/a\n", "line 3: \"n/a\" is not a number, so 36"),
+        ("key,value\nada,36\nbob,n/a\n", "line 3: \"n/a\" and other missing values"),
+        ("key,value\nada,36\nbob,\n", "line 3: \"bob\" has no value, so it is imported as null"),
+        ("key,value\nada,36\nbob,x\ncy,n/a\n", "line 3: \"x\" is not a number, so 36"),
         ("key,value\nada,1.23457E+12\n", "line 2: 1.23457E+12 is imported as 1234570000000"),
         ("key,value\nada,36\nTotal,36\n", "line 3: \"Total\" is imported as a key"),
         ("key,value\nTotal,36\nada,36\n", "line 2: \"Total\" is imported as a key"),
@@ -154,4 +161,11 @@ fn entries_end_after_the_first_error() {
     let (table, _) = Table::find(text, &Options::default()).unwrap();
     let entries: Vec<_> = table.entries().unwrap().collect();
     assert!(matches!(entries[..], [Ok(_), Err(Error::InvalidLine { line: 3, .. })]), "{entries:?}");
+}
+
+#[test]
+fn an_empty_value_is_an_error_except_among_numbers() {
+    for text in ["key,value\nada,\n", "key,value\nada,\nbob,x\n"] {
+        assert!(table(text).unwrap_err().to_string().contains("has no value: write null"));
+    }
 }

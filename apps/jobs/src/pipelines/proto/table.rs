@@ -60,12 +60,20 @@ fn detect(text: &[u8], columns: &[Column], hints: &Hints) -> Result<Form, String
     if is_guessed && (form.first_row() != FirstRow::Names || !has_rows) {
         return Err(format!("the first row may not be a header: {ADVICE} or --header-line"));
     }
-    // Rows above the header that would fit below it are no title.
+    // The upper row of a header of two leaves gaps between its names, and has no number to count.
+    let is_heading = |row: &Row| {
+        columns.iter().any(|column| column.is_numeric)
+            && !row.bytes().iter().any(u8::is_ascii_digit)
+            && (0..row.len()).any(|index| row.cell(index).is_empty())
+    };
+    // Other rows above the header that would fit below it are no title.
     let is_event = |row: Row| {
         row.len() > 2 && !row.cell(row.len() - 1).is_empty() && form.fit(&row) == Ok(Fit::Data)
     };
     let mut above = form.dialect.rows(&text[..form.header.start]);
-    if hints.header_line.is_none() && above.any(|row| is_event(row.row())) {
+    if hints.header_line.is_none()
+        && above.any(|row| is_event(row.row()) && !is_heading(&row.row()))
+    {
         return Err(format!("there are rows above the header: {ADVICE} or --header-line"));
     }
     // A header may have a name in another case.

@@ -75,7 +75,15 @@ fn notes(pipeline: &pipelines::Pipeline) -> Vec<String> {
     let mut notes = Vec::new();
     let is_by_subject = pipeline.by.iter().any(|field| field == SUBJECT_FIELD);
     if pipeline.parts > 1 && pipeline.window.is_some() && !is_by_subject {
-        notes.push("a key that comes on several subjects may get a result from each part".into());
+        let what = match pipeline.by.is_empty() && pipeline.map.is_none() {
+            true => "each part gives its own result for a window, from only its subjects",
+            false => "a key that comes on several subjects may get a result from each part",
+        };
+        notes.push(format!(
+            "{what}; for one result, drop --parts, or combine them in a second pipeline with \
+             --from '{}' --time start",
+            pipeline.subjects(pipelines::Output::Results)
+        ));
     }
     if let Some(Window::Tumbling(length)) = pipeline.window
         && let Some(period) = period_like(length)

@@ -19,7 +19,8 @@ fn import(table: &str, hints: &Hints) -> Reading {
         let text = Text::copy(table.as_bytes(), None)?;
         let (table, warnings) = aether_tables::Table::find(text, &options)?;
         let entries: Vec<_> = table.entries()?.collect::<Result<_, _>>()?;
-        Ok((entries.iter().map(|entry| entry.value.as_f64()).sum(), warnings.concat()))
+        let values = entries.iter().map(|entry| &entry.value).filter(|value| !value.is_null());
+        Ok((values.map(Value::as_f64).sum(), warnings.concat()))
     };
     read().unwrap_or_else(|error| (None, error.to_string()))
 }
@@ -86,6 +87,24 @@ fn every_spelling_of_an_amount_is_read_alike() {
             all_read(&table, &Hints::NONE, Some(1147.5), &[]);
         }
     }
+}
+
+#[test]
+fn the_same_cells_are_missing_and_other_words_are_reported() {
+    for cell in ["", "NA", "n/a", "#N/A", "NaN", "null", "NULL", "\\N", "-"] {
+        all_read(&format!("key,value\na,{cell}\nb,1.250\n"), &Hints::NONE, Some(1.25), &[]);
+        all_read(&format!("key;value\na;2,5\nb;{cell}\n"), &Hints::NONE, Some(2.5), &[]);
+    }
+    for cell in ["inf", "#DIV/0!", "about 5", "\u{ff15}"] {
+        all_read(&format!("key,value\na,1\nb,{cell}\nc,n/a\n"), &Hints::NONE, None, &[cell]);
+    }
+}
+
+#[test]
+fn a_header_may_have_two_rows() {
+    all_read("Details,,Values\nkey,name,value\na,Ada,1\n", &Hints::NONE, Some(1.0), &[]);
+    let (sum, said) = pipeline(&["b,,2\nkey,name,value\na,Ada,1\n"], &Hints::NONE);
+    assert!(sum.is_none() && said.contains("rows above the header"), "{said}");
 }
 
 #[test]
