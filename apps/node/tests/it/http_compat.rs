@@ -215,6 +215,13 @@ async fn a_write_depends_on_what_is_there() {
     };
     assert_eq!((write("one").await, write("two").await), (200, 412));
     assert_eq!(http.get(&text).send().await.unwrap().text().await.unwrap(), "one");
-    let elsewhere = http.put(format!("{base}/presence/a")).header("if-match", "*").json(&1);
-    refused(elsewhere.send().await.unwrap(), 400).await;
+    let mut others = vec![(Method::PUT, "presence/a"), (Method::DELETE, "documents/notes")];
+    let posts = ["maps/ages", "documents", "documents/notes/undo", "documents/notes/renew"];
+    others.extend(posts.map(|path| (Method::POST, path)));
+    for (method, path) in others {
+        let request = http.request(method, format!("{base}/{path}")).header("if-match", "*");
+        let answer = request.json(&json!({})).send().await.unwrap();
+        assert_eq!(answer.status(), 400, "{path}");
+        assert!(answer.text().await.unwrap().contains("remove these headers"), "{path}");
+    }
 }

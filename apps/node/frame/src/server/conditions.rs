@@ -65,10 +65,7 @@ pub fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<(), Probl
 pub async fn evaluate(request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let headers = request.headers().clone();
-    if matches!(method, Method::PUT | Method::DELETE)
-        && has_any(&headers)
-        && !is_supported(request.uri().path())
-    {
+    if !method.is_safe() && has_any(&headers) && !is_supported(request.uri().path()) {
         let detail = "If-Match and If-None-Match are only supported for map keys and document \
                       texts, so nothing was changed: remove these headers; for a group entry, use \
                       the swap route";
@@ -98,10 +95,12 @@ pub async fn evaluate(request: Request, next: Next) -> Response {
     Response::from_parts(head, Body::empty())
 }
 
-/// Whether the route's handler checks preconditions.
+/// Whether the handler of a write checks preconditions.
 fn is_supported(path: &str) -> bool {
-    let mut parts = path.split('/').skip(2);
-    parts.next() == Some("spaces") && matches!(parts.nth(1), Some("maps" | "documents"))
+    matches!(
+        Vec::from_iter(path.split('/').skip(2))[..],
+        ["spaces", _, "maps", _, _, ..] | ["spaces", _, "documents", _, "text" | "splices"]
+    )
 }
 
 async fn add_etag(response: Response) -> Response {
