@@ -7,7 +7,10 @@ name: aether
 x-settings: &settings
   AETHER_MESH: compose
   AETHER_NETWORK__MDNS: "false"
-  AETHER_NETWORK__SEEDS: /dns4/node1/tcp/4001,/dns4/node2/tcp/4001,/dns4/node3/tcp/4001
+  # Both transports, since a firewall may let only one pass.
+  AETHER_NETWORK__SEEDS: >-
+    /dns4/node1/tcp/4001,/dns4/node2/tcp/4001,/dns4/node3/tcp/4001,
+    /dns4/node1/udp/4001/quic-v1,/dns4/node2/udp/4001/quic-v1,/dns4/node3/udp/4001/quic-v1
   AETHER_CLUSTER__SECRET_FILE: /run/secrets/cluster
   # The same list on all nodes. A further node joins without being in it.
   AETHER_CLUSTER__MEMBERS: node1,node2,node3

@@ -57,7 +57,7 @@ imagePullSecrets:
 {{- /* A node with seeds isn't ready while it is alone. */}}
 {{- if gt (int .Values.founders) 1 }}
 {{- $peers := printf "%s-peers.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
-{{- $_ := set $network "seeds" (list (printf "/dns4/%s/tcp/4001" $peers)) }}
+{{- $_ := set $network "seeds" (list (printf "/dns4/%s/tcp/4001" $peers) (printf "/dns4/%s/udp/4001/quic-v1" $peers)) }}
 {{- end }}
 {{- $settings := dict "preset" "lan" "mesh" $name "network" $network "metrics" (dict "listen" "0.0.0.0:7090") }}
 {{- /* The site serves on until the proxies have heard that its pod is stopping. */}}
