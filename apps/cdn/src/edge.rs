@@ -201,6 +201,7 @@ struct Inner {
 struct Warnings {
     stopped: Once,
     no_client: Once,
+    several_services: Once,
 }
 
 /// Whether `text` is a path that a client could request.
@@ -261,7 +262,11 @@ impl Edge {
             loops: LoopGuard::default(),
             is_stopped: AtomicBool::default(),
             is_behind: AtomicBool::default(),
-            warnings: Warnings { stopped: Once::new(), no_client: Once::new() },
+            warnings: Warnings {
+                stopped: Once::new(),
+                no_client: Once::new(),
+                several_services: Once::new(),
+            },
             updates: watch::Sender::new(()),
             lent_bodies: watch::Sender::new(()),
             publishing: tokio::sync::Mutex::default(),

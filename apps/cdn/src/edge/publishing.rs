@@ -38,11 +38,14 @@ pub struct PublishOptions {
     /// The hidden files and folders to publish, by name or by their path in the folder.
     pub include: Vec<String>,
     /// How many of the site's own edges must hold the files, this one included. Default: 2, unless
-    /// the site has only one.
+    /// the site has no second edge with room for them.
     pub copies: Option<NonZeroUsize>,
     /// Whether to delete the previous version at once. By default its scripts, styles and media are
     /// still served, for pages that are open, and the site can [go back](Edge::roll_back) to it.
     pub drops_previous: bool,
+    /// Whether a folder without files may replace what the site serves. By default it may not,
+    /// since a failed build leaves such a folder.
+    pub allows_empty: bool,
 }
 
 impl PublishOptions {
@@ -106,6 +109,11 @@ impl Answer {
     const HELD: Self = Self::Copy(CopyState::Held);
     const FETCHING: Self = Self::Copy(CopyState::Fetching);
 
+    /// Whether waiting for this edge could help.
+    const fn may_hold(self) -> bool {
+        !matches!(self, Self::Unsupported | Self::Copy(CopyState::TooLarge | CopyState::Unwritable))
+    }
+
     const fn describe(self) -> &'static str {
         match self {
             Self::Copy(CopyState::Held) => "holds them",
@@ -122,11 +130,12 @@ impl Answer {
 impl Edge {
     /// Makes a folder the site's content, without its hidden files. Returns when another edge has
     /// synced all files to its disk, so this edge may then stop for good. Until then, the site
-    /// stays as it was. Edges that are slow or away fetch the files later.
+    /// stays as it was. Edges that are slow or away fetch the files later. If no other edge has
+    /// room, this one is the only [holder](Published::holders), and must go on running.
     ///
     /// # Errors
-    /// Fails if the folder can't be read or is empty, too few edges can hold it, or this node may
-    /// not write to the space. The site is then unchanged.
+    /// Fails if the folder can't be read, it would empty the site, too few edges can hold it, or
+    /// this node may not write to the space. The site is then unchanged.
     pub async fn publish_folder(
         &self,
         folder: impl Into<PathBuf>,
@@ -135,7 +144,7 @@ impl Edge {
     ) -> Result<Published, EdgeError> {
         self.check_may_write()?;
         let folder = folder.into();
-        let PublishOptions { copies, drops_previous, .. } = options;
+        let PublishOptions { copies, drops_previous, allows_empty, .. } = options;
         let left_out = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&left_out);
         let admits = move |path: &str| {
@@ -151,12 +160,14 @@ impl Edge {
         let added = added.map_err(|source| EdgeError::Folder { path: folder.clone(), source })?;
         let mut left_out = left_out.lock().unwrap_or_else(PoisonError::into_inner).clone();
         left_out.sort();
-        if added.files() == 0 {
+        let id = added.id().to_string();
+        let source = Source::Files(id.clone());
+        let is_replacing = self.source().is_some_and(|served| served != source);
+        if added.files() == 0 && !allows_empty && (is_replacing || !left_out.is_empty()) {
             return Err(EdgeError::NoFiles { path: folder, hidden: left_out.len() });
         }
         let holders = self.spread(added.id(), copies, progress).await?;
-        let id = added.id().to_string();
-        let receipt = self.switch_source(Source::Files(id.clone()), !drops_previous).await?;
+        let receipt = self.switch_source(source, !drops_previous).await?;
         Ok(Published { id, files: added.files(), left_out, holders, receipt })
     }
 
@@ -174,8 +185,8 @@ impl Edge {
             progress(PublishProgress::Copying { holders, edges: answers.len() });
             let own = self.of_own_edges(&answers);
             let count = |wanted| own.iter().filter(|(_, answer)| *answer == wanted).count();
-            let able = own.len() - count(Answer::Unsupported);
-            let needed = copies.map_or(COPIES.min(able), NonZeroUsize::get);
+            let able = own.iter().filter(|(_, answer)| answer.may_hold()).count();
+            let needed = copies.map_or(able.clamp(1, COPIES), NonZeroUsize::get);
             let held = count(Answer::HELD);
             // An edge that has failed to fetch the files tries again.
             let uncertain = count(Answer::Silent) + count(Answer::Copy(CopyState::Unavailable));

@@ -66,6 +66,14 @@ impl Edge {
     /// The future is boxed, so that callers of [`warm`](Self::warm) don't compile the cache again.
     #[inline(never)]
     pub(super) fn prefetch_all(&self, paths: Vec<String>) -> BoxFuture<'_, Vec<String>> {
+        if self.own.is_none() && matches!(self.state().given, Given::Several) {
+            self.inner.warnings.several_services.call_once(|| {
+                tracing::warn!(
+                    "warming can't tell which of this edge's services has a path: put the layer \
+                     around the whole router, as in `edge.layer().layer(router)`"
+                );
+            });
+        }
         let tries = paths.into_iter().map(move |path| async move {
             let is_cached = self.prefetch(&path).await.unwrap_or_default();
             (!is_cached).then_some(path)

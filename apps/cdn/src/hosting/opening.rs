@@ -62,7 +62,12 @@ impl HostedSite {
 
     /// On timeout, the edge starts without its settings, and isn't ready.
     pub(super) async fn wait_for_settings(&self) {
-        let _ = timeout(SETTINGS_TIMEOUT, self.edge.settings_received()).await;
+        if timeout(SETTINGS_TIMEOUT, self.edge.settings_received()).await.is_err() {
+            tracing::warn!(
+                "no other edge has sent the site's settings, so this one serves nothing yet: start \
+                 another edge, or if none is left, start this one without the site's ticket"
+            );
+        }
     }
 
     pub(super) async fn catch_up(&self) {

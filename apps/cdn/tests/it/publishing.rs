@@ -94,14 +94,14 @@ async fn nothing_is_published_unless_enough_edges_can_hold_it() {
     for part in 0..8 {
         fs::write(large.path().join(format!("clip{part}")), vec![part; 256 << 10]).unwrap();
     }
-    let error = publish(&first, &large).await.unwrap_err();
+    let mut options = PublishOptions::default();
+    options.copies = NonZeroUsize::new(2);
+    let error = first.edge().publish_folder(large.path(), options, drop).await.unwrap_err();
     assert!(matches!(error, EdgeError::TooFewCopies { held: 1, needed: 2, .. }), "{error}");
     assert!(error.to_string().contains("no room in its quota"), "{error}");
     assert_eq!((first.get("/a").await.1, second.get("/a").await.1), ("a1".into(), "a1".into()));
 
-    let mut options = PublishOptions::default();
-    options.copies = Some(NonZeroUsize::MIN);
-    first.edge().publish_folder(large.path(), options, drop).await.unwrap();
+    assert_eq!(publish(&first, &large).await.unwrap().holders, 1);
     until("both to serve", async || second.named(NAME).await == [1, 2]).await;
     assert_eq!(second.get("/a").await.1, "a2");
     until("the need", async || first.edge().needed_for().len() == 1).await;
@@ -199,4 +199,20 @@ async fn the_previous_version_keeps_its_assets_and_can_come_back() {
         assert_eq!(first.get("/").await.1, format!("index.html{version}"));
         assert_eq!([status("/2.js").await, status("/3.js").await], [200, 200]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_folder_replaces_content_only_if_asked_to() {
+    let edge = founder("cdn empty").await;
+    let empty = folder(&[], "");
+    for _ in 0..2 {
+        assert_eq!(publish(&edge, &empty).await.unwrap().files, 0);
+    }
+    publish(&edge, &folder(&["index.html"], "")).await.unwrap();
+    assert!(matches!(publish(&edge, &empty).await, Err(EdgeError::NoFiles { .. })));
+    assert_eq!(edge.get("/").await.0, 200);
+    let mut options = PublishOptions::default();
+    options.allows_empty = true;
+    edge.edge().publish_folder(empty.path(), options, drop).await.unwrap();
+    assert_eq!(edge.get("/").await.0, 404);
 }

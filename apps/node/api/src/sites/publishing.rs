@@ -25,13 +25,16 @@ pub struct SitePublish {
     /// The hidden files and folders to publish, by name or by their path in the folder.
     #[serde(default)]
     pub include: Vec<String>,
-    /// How many of the site's own edges must hold the files [default: 2, or 1 for a single edge].
+    /// How many of the site's own edges must hold the files [default: 2, if two have room].
     #[serde(default)]
     #[schema(value_type = Option<usize>, minimum = 1)]
     pub copies: Option<NonZeroUsize>,
     /// Delete the previous version at once, instead of serving its assets to pages that are open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drop_previous: bool,
+    /// Let a folder without files replace what the site serves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_empty: bool,
 }
 
 impl SitePublish {
@@ -41,7 +44,14 @@ impl SitePublish {
     /// Fails if the path isn't valid UTF-8.
     pub fn new(folder: &Path) -> Result<Self, ClientError> {
         let path = path_str(folder)?.to_owned();
-        Ok(Self { path, hidden: false, include: Vec::new(), copies: None, drop_previous: false })
+        Ok(Self {
+            path,
+            hidden: false,
+            include: Vec::new(),
+            copies: None,
+            drop_previous: false,
+            allow_empty: false,
+        })
     }
 }
 

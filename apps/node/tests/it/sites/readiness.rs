@@ -48,11 +48,12 @@ async fn the_only_edge_that_holds_the_files_is_not_drained() {
     fs::create_dir(&folder).unwrap();
     fs::write(folder.join("film"), vec![7; 2 << 20]).unwrap();
     fs::write(folder.join(".env"), "secret").unwrap();
-    let refused = failure(&output(&mut first.aether(&["cdn", "publish", "www"])), 1);
+    let refused =
+        failure(&output(&mut first.aether(&["cdn", "publish", "www", "--copies", "2"])), 1);
     assert!(refused.contains("--copies 1"), "{refused}");
 
-    let published =
-        output(&mut first.aether(&["cdn", "publish", "www", "--copies", "1", "-o", "json"]));
+    let published = output(&mut first.aether(&["cdn", "publish", "www", "-o", "json"]));
+    assert!(String::from_utf8_lossy(&published.stderr).contains("no other edge holds the files"));
     assert!(String::from_utf8_lossy(&published.stderr).contains("hidden: .env"), "{published:?}");
     let published: Value = serde_json::from_slice(&published.stdout).unwrap();
     assert_eq!((&published["done"], &published["holders"]), (&2.into(), &1.into()));

@@ -234,7 +234,7 @@ pub struct PublishArgs {
     /// Also publish all hidden files and folders
     #[arg(long)]
     pub(crate) hidden: bool,
-    /// Change nothing unless this many edges hold the files [default: 2, or 1 for a single edge]
+    /// Change nothing unless this many edges hold the files [default: 2, or 1 if no other has room]
     #[arg(long, value_name = "COUNT")]
     #[arg(value_parser = typed::number::<NonZeroUsize>)]
     pub(crate) copies: Option<NonZeroUsize>,
@@ -242,6 +242,9 @@ pub struct PublishArgs {
     /// pages that are still open
     #[arg(long)]
     pub(crate) drop_previous: bool,
+    /// Let a folder without files replace what the site serves
+    #[arg(long)]
+    pub(crate) allow_empty: bool,
 }
 
 /// Arguments that select a node and one of its sites.

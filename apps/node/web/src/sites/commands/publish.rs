@@ -38,6 +38,7 @@ pub(super) async fn publish(
     request.include = args.include;
     request.copies = args.copies;
     request.drop_previous = args.drop_previous;
+    request.allow_empty = args.allow_empty;
     let events = match node.client.publish_site(host, &request).await {
         Err(ClientError::Refused(problem)) if problem.status == 404 => {
             bail!("the node runs an earlier release, which would publish hidden files: upgrade it")
@@ -50,6 +51,15 @@ pub(super) async fn publish(
         let _ = node.client.unpin_blob(&old, EARLIER_PIN).await;
     }
     note_left_out(&published.left_out);
+    if published.files == 0 {
+        output::note("warning: the folder has no files, so the site has no pages");
+    }
+    if published.holders == 1 && published.receipt.edges > 1 {
+        output::note(
+            "warning: no other edge holds the files, so the site fails if this one stops; \
+             `aether doctor` at the others says why",
+        );
+    }
     if common.output == Output::Json {
         return Ok(output::json(&published)?);
     }

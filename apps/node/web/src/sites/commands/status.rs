@@ -76,7 +76,11 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
             ]
         }
         None if details.roster.first().is_some_and(awaits_settings) => {
-            vec!["not known yet: no other edge of the site has been reached".to_owned()]
+            vec![
+                "not known yet: no other edge of the site has been reached; if none is left, \
+                 start this one without the ticket"
+                    .to_owned(),
+            ]
         }
         None => vec!["no source yet: see `aether cdn publish` and `aether cdn origin`".to_owned()],
     };

@@ -37,8 +37,9 @@ use crate::sites::Api;
 pub(super) async fn publish(
     State(api): State<Api>,
     Query(query): Query<SiteMeant>,
-    Json(SitePublish { path, hidden, include, copies, drop_previous, .. }): Json<SitePublish>,
+    Json(request): Json<SitePublish>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
+    let SitePublish { path, hidden, include, copies, drop_previous, allow_empty, .. } = request;
     let permit = api.stream_permit()?;
     let site = find_site(&api, &query)?;
     if !Path::new(&path).is_absolute() {
@@ -51,6 +52,7 @@ pub(super) async fn publish(
     options.include = include;
     options.copies = copies;
     options.drops_previous = drop_previous;
+    options.allows_empty = allow_empty;
     let (sender, events) = mpsc::channel(16);
     let steps = sender.clone();
     let progress = move |step| {
@@ -105,7 +107,8 @@ fn explain(error: EdgeError) -> String {
             format!("; mend that, or accept fewer with --copies {held}")
         }
         EdgeError::NoFiles { hidden: 0, .. } => {
-            "; to close the site, run `aether cdn maintenance`".to_owned()
+            "; to empty the site, pass --allow-empty, and to close it, run `aether cdn maintenance`"
+                .to_owned()
         }
         EdgeError::NoFiles { .. } => "; to publish those, pass --hidden".to_owned(),
         _ => String::new(),
