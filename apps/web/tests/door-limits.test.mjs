@@ -76,6 +76,22 @@ test("a public door", async (t) => {
     await eventually(async () => (await usedBy("bob")) === 0);
   });
 
+  await t.test("gives the room back when the node crashes during an upload", async (t) => {
+    const { token, call } = await join(t, "di");
+    const socket = connect(new URL(origin).port, "127.0.0.1").on("error", () => {});
+    t.after(() => socket.destroy());
+    await call("PUT", "maps/m/di", 1);
+    const used = await usedBy("di");
+    const headers = `host: ${address}\r\nauthorization: Bearer ${token}\r\ncontent-length: 5000`;
+    socket.write(`PUT /_aether/attachments/s/crash HTTP/1.1\r\n${headers}\r\n\r\nthe start`);
+    await eventually(async () => (await usedBy("di")) > used);
+    // This syncs the charge.
+    await node.aether("map", "put", "s", "m", "owner", "1");
+    await node.kill();
+    await node.start();
+    assert.equal(await usedBy("di"), used);
+  });
+
   await t.test("gives the room back when a page closes during its writes", async (t) => {
     const cy = await join(t, "cy");
     await cy.call("PUT", "maps/m/cy", 1);

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `system` | signals, limits and folders of the operating system |
 //! | `typed` | the parser of each kind of value that people type |
+//! | `versioned` | keyspaces that state the version of their layout |
 //! | `settings` | the config file, variables and flags |
 //! | `server` | the HTTP server: roles, limits, errors, event streams, OpenAPI |
 //! | `terminal` | common flags, input, output and exit codes of commands |
@@ -34,3 +35,4 @@ pub mod settings;
 pub mod system;
 pub mod terminal;
 pub mod typed;
+pub mod versioned;

@@ -6,10 +6,12 @@
 
 use aether_crdt::{Map, Space, WriteError};
 use aether_mesh::{Node, PeerId};
-use aether_store::{Batch, Durability};
+use aether_node_frame::versioned::Layout;
+use aether_store::Durability;
 use aether_task::spawn_blocking;
 
-const KEYSPACE: &str = "created-people";
+/// Each key is a person's id, with an empty value.
+const CREATED: Layout = Layout { keyspace: "created-people", version: 1 };
 
 fn ids(space: &Space) -> Map<String, PeerId> {
     space.map("aether apps")
@@ -22,14 +24,19 @@ fn key(device: PeerId) -> String {
 
 /// Notes that a person began on this node. One who links it has another id already.
 pub(crate) async fn note_created(node: &Node, person: PeerId) -> anyhow::Result<()> {
-    let mut batch = Batch::new();
-    batch.put(&node.store().keyspace(KEYSPACE)?, person.to_bytes(), b"");
+    let rows = node.store().keyspace(CREATED.keyspace)?;
+    let mut batch = CREATED.batch(&rows);
+    batch.put(&rows, person.to_bytes(), b"");
     Ok(node.store().commit(batch, Durability::Synced).await?)
 }
 
+/// Fails if a later release has changed how it notes the people who began on this node.
+pub fn check_layout(node: &Node) -> anyhow::Result<()> {
+    CREATED.open_existing(node.store()).map(drop)
+}
+
 pub fn has_created(node: &Node, person: PeerId) -> bool {
-    let exists = node.store().keyspaces().iter().any(|name| name == KEYSPACE);
-    let rows = exists.then(|| node.store().keyspace(KEYSPACE).ok()).flatten();
+    let rows = CREATED.open_existing(node.store()).ok().flatten();
     rows.is_some_and(|rows| matches!(rows.get(&person.to_bytes()), Ok(Some(_))))
 }
 

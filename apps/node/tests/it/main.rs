@@ -2,6 +2,7 @@
 
 mod advice;
 mod api;
+mod apps;
 mod archives;
 mod attachments;
 mod backup;

@@ -111,6 +111,10 @@ impl AppsFeature {
             visitors: Visitors::open(start.node)?,
             turn: Mutex::default(),
         });
+        aether_node_spaces::user_ids::check_layout(start.node)?;
+        if let Err(problem) = origin::writes::settle_interrupted(&host).await {
+            tracing::warn!(error = problem.detail, "failed to settle the quotas of visitors");
+        }
         let origins = Arc::new(Origins::new(start, Arc::clone(&host))?);
         start.server.mount_hosts(origin::is_for_app, origins.local_router());
         edge::pass_visitors_on(start, &settings, sockets.tls.clone()).await?;

@@ -35,6 +35,14 @@ impl Client {
         self.json(self.request(Method::POST, &["apps", app, "ticket"], &[])?.timeout(TIMEOUT)).await
     }
 
+    /// Like [`publish_app`](Self::publish_app), but also withdraws the files of earlier releases.
+    /// A node of release 0.1.1 publishes without withdrawing them.
+    pub async fn publish_app_dropping_previous(&self, app: &str) -> Result<AppTicket, ClientError> {
+        let request =
+            self.request(Method::POST, &["apps", app, "ticket"], &[("drop_previous", &true)])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
     /// Returns the link by which other nodes get an app's releases.
     pub async fn app_link(&self, app: &str) -> Result<AppLink, ClientError> {
         self.json(self.request(Method::GET, &["apps", app, "link"], &[])?.timeout(TIMEOUT)).await

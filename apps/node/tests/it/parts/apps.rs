@@ -113,6 +113,7 @@ fn a_ticket_opens_only_as_its_publisher_signed_it() {
         number: Some(7),
         series: None,
         mesh_name: None,
+        withdrawn_before: None,
         mesh: [3; 32],
         seeds: vec!["/ip4/127.0.0.1/tcp/1".into()],
         offers: [("blobs".into(), Offer { write: true, ticket: "t".into(), id: "i".into() })]

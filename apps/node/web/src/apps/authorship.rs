@@ -6,6 +6,7 @@ use aether_mesh::PeerId;
 use aether_node_api::{apps::AppResource, problem::Problem};
 use aether_node_spaces::{attachments, spaces::routes::write_problem};
 use aether_task::spawn_blocking;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::AppHost;
@@ -16,7 +17,8 @@ pub(super) const FILES: &str = "aether attachments";
 const CHUNK: usize = 200;
 
 /// One of a space's maps, or its files.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum Collection {
     Map(String),
     Files,

@@ -36,6 +36,10 @@ pub enum AppCommand {
         /// Print the app's lasting link, which also leads to later releases, instead of the ticket
         #[arg(long)]
         link: bool,
+        /// Delete the earlier releases at once, instead of serving their files to pages that are
+        /// still open
+        #[arg(long)]
+        drop_previous: bool,
     },
     /// Print the lasting link of an app
     Link(AppArgs),

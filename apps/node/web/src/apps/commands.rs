@@ -19,6 +19,7 @@ use super::{
     folder::{Folder, Listing},
     grants::Target,
     template,
+    ticket::Ticket,
 };
 
 /// How often a folder is looked at. Polling also works on network drives and in containers.
@@ -65,7 +66,9 @@ async fn run(format: Output, client: &Client, command: AppCommand) -> anyhow::Re
         AppCommand::Run { args, proxy: Some(url) } => {
             serve(client, &Folder::open(&args.folder)?, &args, AppSource::Proxy(url)).await?
         }
-        AppCommand::Publish { args, link } => return publish(format, client, &args, link).await,
+        AppCommand::Publish { args, link, drop_previous } => {
+            return publish(format, client, &args, link, drop_previous).await;
+        }
         AppCommand::Link(args) => {
             return say(format, "link", &client.app_link(&args.app).await?.link);
         }
@@ -246,11 +249,20 @@ async fn publish(
     client: &Client,
     args: &FolderArgs,
     as_link: bool,
+    drops_previous: bool,
 ) -> anyhow::Result<()> {
     let folder = Folder::open(&args.folder)?;
     let source = AppSource::Files(folder.upload(client, &folder.list()?).await?);
     let app = serve(client, &folder, args, source).await?;
-    let ticket = client.publish_app(&app.name).await?.ticket;
+    let ticket = match drops_previous {
+        true => client.publish_app_dropping_previous(&app.name).await?.ticket,
+        false => client.publish_app(&app.name).await?.ticket,
+    };
+    ensure!(
+        !drops_previous || Ticket::open(&ticket).is_ok_and(|new| new.withdrawn_before.is_some()),
+        "published, but the node runs an earlier release, which can't drop the previous files: \
+         upgrade it, and publish again"
+    );
     // An older node has no links.
     let link = client.app_link(&app.name).await.map(|found| found.link);
     if format == Output::Json {

@@ -29,7 +29,7 @@ mod session;
 mod socket;
 mod spaces;
 mod visit;
-mod writes;
+pub(super) mod writes;
 
 use std::sync::Arc;
 

@@ -47,6 +47,9 @@ pub(super) struct Record {
     /// The release that is served while later ones wait for new grants.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) accepted: Option<Accepted>,
+    /// The number of the latest release that has withdrawn those before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) withdrawn_before: Option<u64>,
     /// What its link leads to.
     pub(super) series: Option<Series>,
     pub(super) project: Option<String>,
@@ -136,6 +139,15 @@ impl Record {
         self.releases.truncate(MAX_RELEASES);
     }
 
+    /// Stops serving all releases but the current one, unless this withdrawal is known already.
+    pub(super) fn withdraw_before(&mut self, number: Option<u64>) {
+        if number > self.withdrawn_before {
+            self.withdrawn_before = number;
+            self.releases.truncate(1);
+            self.accepted = None;
+        }
+    }
+
     /// Updates what follows from the other fields.
     fn settle(&mut self) {
         if self.awaited_grants().next().is_none() {
@@ -201,6 +213,7 @@ impl Apps {
             source: source.clone(),
             releases: Vec::new(),
             accepted: None,
+            withdrawn_before: None,
             series: None,
             project: None,
             grants: Vec::new(),

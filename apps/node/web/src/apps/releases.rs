@@ -52,21 +52,27 @@ impl AppHost {
         let changed = self.registry.change(|apps| {
             let accepted = apps.served.get(name).and_then(Record::accepted_release);
             let app = apps.serve(name, publisher, source)?;
+            let withdrawn = app.withdrawn_before;
             complete(app)?;
             // Whoever opens a ticket, or serves a folder, has chosen those files.
             let is_followed = app.series.as_ref().is_some_and(|series| series.is_followed);
-            app.accepted = accepted.filter(|_| is_followed);
+            app.accepted = accepted.filter(|_| is_followed && app.withdrawn_before == withdrawn);
             Ok(())
         });
         let changed = changed.await;
+        self.unpin_unserved(name).await;
+        changed
+    }
+
+    /// Deletes the files of the releases that pages can no longer load.
+    async fn unpin_unserved(&self, name: &str) {
         let app = self.registry.get(name).ok();
         let served = app.iter().flat_map(|app| {
             let source = app.source.files().map(str::to_owned);
             app.served_releases().into_iter().chain(app.releases.clone()).chain(source)
         });
         let served: Vec<_> = served.filter_map(|files| files.parse().ok()).collect();
-        Pin::Served.release(&blobs, name, &served).await;
-        changed
+        Pin::Served.release(&self.node.blobs(), name, &served).await;
     }
 
     /// Installs the app of a ticket, and grants it nothing. Returns its name on this node.
@@ -88,6 +94,7 @@ impl AppHost {
         let source = AppSource::Files(BlobId::from_bytes(ticket.files).to_string());
         let complete = |record: &mut Record| {
             record.offers = offers;
+            record.withdraw_before(ticket.withdrawn_before);
             update(&mut record.series)
         };
         self.install(&name, publisher, source, complete).await?;
@@ -108,7 +115,11 @@ impl AppHost {
     }
 
     /// Signs an app's current files and grants as its next release, and returns the ticket.
-    pub(super) async fn publish(&self, name: &str) -> Result<String, Problem> {
+    pub(super) async fn publish(
+        &self,
+        name: &str,
+        drops_previous: bool,
+    ) -> Result<String, Problem> {
         let _turn = self.turn.lock().await;
         let node = &self.node;
         let app = self.registry.get(name)?;
@@ -129,6 +140,8 @@ impl AppHost {
         let mut series = app.series.unwrap_or(Series { secret, ..Series::default() });
         // By the clock, so that a node that was restored from a backup still counts upwards.
         series.number = series.number.saturating_add(1).max(wall_now().as_secs() * 1000);
+        // Later tickets repeat it, for the nodes that miss this one.
+        let withdrawn_before = drops_previous.then_some(series.number).or(app.withdrawn_before);
         let seeds = node.ticket_addresses().await?;
         let ticket = Ticket {
             publisher: *node.secret_key().public().as_bytes(),
@@ -140,14 +153,18 @@ impl AppHost {
             number: Some(series.number),
             series: Some(series.id()),
             mesh_name: Some(node.config().genesis.name().to_owned()),
+            withdrawn_before,
         };
         series.ticket = ticket.sign(node.secret_key());
         let change = self.registry.change(|apps| {
             let app = apps.get_mut(name)?;
             app.release(files.to_string());
+            app.withdraw_before(withdrawn_before);
             Ok(app.series.insert(series).ticket.clone())
         });
-        change.await
+        let ticket = change.await?;
+        self.unpin_unserved(name).await;
+        Ok(ticket)
     }
 
     /// Returns the link of an app that this node has published, or has opened by its link.

@@ -206,16 +206,26 @@ async fn unfollow(
     current(&api, &name, &headers)
 }
 
+#[derive(Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Publishing {
+    /// Stop serving the files of earlier releases, here and on the nodes that install this one.
+    #[serde(default)]
+    drop_previous: bool,
+}
+
 /// Makes an app's current files its next release, and returns a ticket for them. It holds the
 /// tickets of the spaces, ledgers and chains that the app is granted.
 #[utoipa::path(post, path = "/v1/apps/{app}/ticket", operation_id = "publishApp",
-    params(("app" = String, Path, description = "The app's name.")),
+    params(("app" = String, Path, description = "The app's name."), Publishing),
     responses((status = 200, body = AppTicket)))]
 async fn publish(
     State(api): State<Api>,
     Path(name): Path<String>,
+    Query(Publishing { drop_previous }): Query<Publishing>,
 ) -> Result<Json<AppTicket>, Problem> {
-    Ok(Json(AppTicket { ticket: api.publish(&name).await?, name: None, _non_exhaustive: () }))
+    let ticket = api.publish(&name, drop_previous).await?;
+    Ok(Json(AppTicket { ticket, name: None, _non_exhaustive: () }))
 }
 
 /// Stops serving an app, and ends its grants and invites. Its files and uploads may be evicted from

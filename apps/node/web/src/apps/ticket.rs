@@ -42,6 +42,9 @@ pub struct Ticket {
     pub series: Option<String>,
     #[n(8)]
     pub mesh_name: Option<String>,
+    /// The number of the latest release that has withdrawn those before it.
+    #[n(9)]
+    pub withdrawn_before: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]

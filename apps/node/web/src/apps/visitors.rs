@@ -6,29 +6,64 @@
 //! | `INSTANCE/visitor/KEY` | a [`Visitor`] in JSON |
 //! | `INSTANCE/token/HASH` | the visitor's key, in JSON |
 //! | `INSTANCE/count` | the number of visitors, in JSON |
+//! | `unsettled/ID` | a write's [`Reservation`], in JSON |
+//! | `version` | the version of this layout |
 //!
 //! `INSTANCE` is the [app's](Record::instance). A visitor's key has the form of a guest's.
 
 use aether_mesh::Node;
 use aether_node_api::{errors::error_chain, problem::Problem};
-use aether_store::{Batch, Durability, Keyspace, Slice};
+use aether_node_frame::versioned::Layout;
+use aether_store::{Durability, Keyspace, Slice};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::{Mutex, OnceCell};
 
 use super::{
-    AppHost, forbidden,
+    AppHost,
+    authorship::Collection,
+    forbidden,
     guests::{random_key, token_hash},
     registry::Record,
 };
 
-const KEYSPACE: &str = "app-visitors";
+const LAYOUT: Layout = Layout { keyspace: "app-visitors", version: 1 };
+const UNSETTLED: &str = "unsettled/";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Visitor {
     token_hash: String,
     /// The bytes that count against the quota.
     pub(super) used: u64,
+}
+
+/// The room that a visitor was charged for a write whose outcome isn't known yet.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Reservation {
+    pub(super) id: String,
+    pub(super) instance: String,
+    pub(super) visitor: String,
+    pub(super) space: String,
+    pub(super) collection: Collection,
+    pub(super) keys: Vec<String>,
+    /// What the visitor's values of these keys cost before the write.
+    pub(super) before: i64,
+    /// What was charged besides.
+    pub(super) added: i64,
+}
+
+impl Reservation {
+    fn row(&self) -> String {
+        format!("{UNSETTLED}{}", self.id)
+    }
+
+    fn visitors_row(&self) -> String {
+        format!("{}/visitor/{}", self.instance, self.visitor)
+    }
+}
+
+fn removed() -> Problem {
+    forbidden("the app's owner has removed this visitor")
 }
 
 pub(super) struct Visitors {
@@ -50,8 +85,7 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
 
 impl Visitors {
     pub(super) fn open(node: &Node) -> anyhow::Result<Self> {
-        let exists = node.store().keyspaces().iter().any(|name| name == KEYSPACE);
-        let rows = exists.then(|| node.store().keyspace(KEYSPACE)).transpose()?;
+        let rows = LAYOUT.open_existing(node.store())?;
         Ok(Self { node: node.clone(), rows: OnceCell::new_with(rows), turn: Mutex::default() })
     }
 
@@ -67,9 +101,9 @@ impl Visitors {
         durability: Durability,
     ) -> Result<(), Problem> {
         let store = self.node.store();
-        let rows = self.rows.get_or_try_init(async || store.keyspace(KEYSPACE)).await;
+        let rows = self.rows.get_or_try_init(async || store.keyspace(LAYOUT.keyspace)).await;
         let rows = rows.map_err(failed)?;
-        let mut batch = Batch::new();
+        let mut batch = LAYOUT.batch(rows);
         for (row, value) in changes {
             match value {
                 Some(value) => batch.put(rows, row, &value),
@@ -163,20 +197,12 @@ impl Visitors {
         self.write(all.collect::<Result<Vec<_>, _>>().map_err(failed)?, Durability::Synced).await
     }
 
-    /// Changes the bytes that a visitor uses, unless they would grow beyond a quota. The write for
-    /// which they are charged syncs the row.
-    pub(super) async fn charge(
-        &self,
-        instance: &str,
-        key: &str,
-        bytes: i64,
-        quota: u64,
-    ) -> Result<(), Problem> {
+    /// Charges a visitor for a write, unless that would exceed a quota. The write syncs the rows.
+    pub(super) async fn reserve(&self, write: &Reservation, quota: u64) -> Result<(), Problem> {
         let _turn = self.turn.lock().await;
-        let row = format!("{instance}/visitor/{key}");
-        let removed = || forbidden("the app's owner has removed this visitor");
-        let mut visitor: Visitor = self.read(&row)?.ok_or_else(removed)?;
+        let mut visitor: Visitor = self.read(&write.visitors_row())?.ok_or_else(removed)?;
         let used = visitor.used;
+        let bytes = write.added;
         visitor.used = used.saturating_add_signed(bytes);
         if bytes > 0 && visitor.used > quota {
             let detail = format!(
@@ -185,10 +211,32 @@ impl Visitors {
             );
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
         }
-        if bytes == 0 {
-            return Ok(());
+        let changes =
+            [(write.visitors_row(), Some(encode(&visitor))), (write.row(), Some(encode(write)))];
+        self.write(changes, Durability::Buffered).await
+    }
+
+    /// Replaces a reservation by what its keys cost now. If that is unknown, the charge stays.
+    pub(super) async fn settle(
+        &self,
+        write: &Reservation,
+        cost: Option<i64>,
+    ) -> Result<(), Problem> {
+        let _turn = self.turn.lock().await;
+        let mut visitor: Option<Visitor> = self.read(&write.visitors_row())?;
+        if let (Some(visitor), Some(cost)) = (&mut visitor, cost) {
+            visitor.used = visitor.used.saturating_add_signed(cost - write.before - write.added);
         }
-        self.write([(row, Some(encode(&visitor)))], Durability::Buffered).await
+        let changes = [(write.visitors_row(), visitor.as_ref().map(encode)), (write.row(), None)];
+        self.write(changes, Durability::Buffered).await?;
+        visitor.map(drop).ok_or_else(removed)
+    }
+
+    /// Returns the reservations of the writes that are under way, or were when the node stopped.
+    pub(super) fn unsettled(&self) -> Result<Vec<Reservation>, Problem> {
+        let Some(rows) = self.rows.get() else { return Ok(Vec::new()) };
+        let all = rows.prefix(UNSETTLED.as_bytes());
+        all.map(|row| serde_json::from_slice(&row.map_err(failed)?.1).map_err(failed)).collect()
     }
 }
 

@@ -25,8 +25,10 @@ use super::{
     visit::{Visit, Who},
 };
 use crate::apps::{
+    AppHost,
     authorship::{Collection, FILES},
-    forbidden, invalid,
+    forbidden, invalid, random_id,
+    visitors::Reservation,
 };
 
 /// What a key counts against a quota, besides its own bytes and its value's.
@@ -85,11 +87,11 @@ fn cost(key: &str, size: u64) -> i64 {
 }
 
 impl Write {
-    async fn owned_by(&self, visit: &Visit, guest: &str) -> Result<Owned, Problem> {
+    async fn owned_by(&self, host: &AppHost, guest: &str) -> Result<Owned, Problem> {
         let space = self.space.clone();
         let collection = self.collection.clone();
         let keys: Vec<_> = self.sizes.keys().cloned().collect();
-        let node = visit.origins.host.node.id();
+        let node = host.node.id();
         let guest = guest.to_owned();
         let read = move || {
             let mut owned = Owned { keys: Vec::new(), cost: 0, foreign: None };
@@ -185,7 +187,7 @@ async fn try_call(visit: &Visit, who: Who, request: Request) -> Result<Response,
         limits.write(write.sizes.len())?;
     }
     let _claim = visit.origins.claims.take(&write)?;
-    let before = write.owned_by(visit, guest).await?;
+    let before = write.owned_by(&visit.origins.host, guest).await?;
     if let Some(key) = before.foreign {
         let detail = format!("somebody else wrote {key:?}, and only its author may change it");
         return Err(Problem::conflict(detail));
@@ -207,20 +209,50 @@ async fn within_quota(
     before: i64,
     written: impl Future<Output = Response>,
 ) -> Result<Response, Problem> {
-    let visitors = &visit.origins.host.visitors;
+    let host = &visit.origins.host;
     let (instance, quota) = visit.admit_any(|app, _| {
         (app.instance.clone(), app.door.as_ref().map_or(0, |door| door.quota))
     })?;
     let new = write.sizes.iter().filter_map(|(key, size)| Some(cost(key, (*size)?)));
-    let reserved = (new.sum::<i64>() - before).max(0);
-    visitors.charge(&instance, visitor, reserved, quota).await?;
+    let reservation = Reservation {
+        id: random_id()?,
+        instance,
+        visitor: visitor.to_owned(),
+        space: write.space.id().to_string(),
+        collection: write.collection.clone(),
+        keys: write.sizes.keys().cloned().collect(),
+        before,
+        added: (new.sum::<i64>() - before).max(0),
+    };
+    host.visitors.reserve(&reservation, quota).await?;
     let response = written.await;
-    let after = write.owned_by(visit, visitor).await?;
-    match visitors.charge(&instance, visitor, after.cost - before - reserved, u64::MAX).await {
+    let after = write.owned_by(host, visitor).await;
+    let settled = host.visitors.settle(&reservation, after.as_ref().ok().map(|own| own.cost)).await;
+    let after = after?;
+    match settled {
         // The visitor was removed meanwhile, and an erasure may have come too early for this write.
         Err(refusal) if refusal.status == StatusCode::FORBIDDEN => {
             write.collection.remove(&write.space, &after.keys).await.and(Err(refusal))
         }
         settled => settled.map(|()| response),
     }
+}
+
+/// Settles the writes that the node's last stop has cut short. Call it before pages can write.
+pub(in crate::apps) async fn settle_interrupted(host: &AppHost) -> Result<(), Problem> {
+    for reservation in host.visitors.unsettled()? {
+        let cost = async {
+            let write = Write {
+                space: host.resources.spaces.get(&reservation.space).await.ok()?,
+                collection: reservation.collection.clone(),
+                sizes: reservation.keys.iter().map(|key| (key.clone(), None)).collect(),
+            };
+            Some(write.owned_by(host, &reservation.visitor).await.ok()?.cost)
+        };
+        match host.visitors.settle(&reservation, cost.await).await {
+            Err(refusal) if refusal.status == StatusCode::FORBIDDEN => {}
+            settled => settled?,
+        }
+    }
+    Ok(())
 }
