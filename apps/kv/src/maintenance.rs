@@ -185,6 +185,12 @@ impl LeaseTimers {
     }
 }
 
+/// Whether a store near its quota should drop its history. If the keys alone exceed the quota, it
+/// may have been set by mistake, and that wouldn't make room.
+const fn is_worth_compacting(size: u64, superseded: u64, quota: u64) -> bool {
+    size.saturating_sub(superseded) < quota && (superseded > quota / 16 || size > quota / 16 * 15)
+}
+
 /// Compacts revisions once they are older than `history`, or sooner when the store nears its quota,
 /// and purges the compacted records. Runs until the member stops.
 pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
@@ -213,8 +219,7 @@ pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
             samples.pop_front();
         }
         is_near_quota = meta.size > meta.quota / 4 * 3;
-        let is_worth_compacting =
-            meta.superseded > meta.quota / 16 || meta.size > meta.quota / 16 * 15;
+        let is_worth_compacting = is_worth_compacting(meta.size, meta.superseded, meta.quota);
         let recent = std::mem::replace(&mut previous_revision, meta.revision);
         // Near the quota, keep only the history since the previous round.
         let through = if is_near_quota && is_worth_compacting { recent } else { aged_revision };
@@ -243,5 +248,17 @@ pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
             && clock.now() < now + 10 * COMPACTION_TICK
             && submit(&group, Op::Purge(())).await.is_ok()
         {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_below_the_keys_costs_no_history() {
+        let by_quota = [0, 8, 600, 1000].map(|quota| is_worth_compacting(1000, 400, quota));
+        assert_eq!(by_quota, [false, false, false, true]);
+        assert!(!is_worth_compacting(400, 400, 0));
     }
 }

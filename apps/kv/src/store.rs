@@ -320,6 +320,14 @@ impl Store {
         Ok(self.0.group.transfer_leadership(node).await?)
     }
 
+    /// Sets the number of voters, which learners then fill. Only the leader can do this.
+    ///
+    /// # Errors
+    /// The errors of [`RaftGroup::set_voters`].
+    pub async fn set_voters(&self, voters: u8) -> Result<(), Error> {
+        Ok(self.0.group.set_voters(voters).await?)
+    }
+
     /// Stops this member, which affects all its handles. Afterwards the store can be reopened.
     pub async fn shutdown(self) {
         self.0.group.clone().shutdown().await;

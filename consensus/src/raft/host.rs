@@ -83,6 +83,7 @@ pub(super) enum GroupRequest {
     Submit(Vec<u8>, Reply),
     Read(Waiter),
     Input(Box<Input>),
+    SetTarget(u8),
     Close(opening::Notify),
 }
 
@@ -326,6 +327,7 @@ impl Host {
             (GroupRequest::Submit(command, reply), None) => replica.submit(command, reply),
             (GroupRequest::Read(waiter), _) => replica.reads.push(waiter),
             (GroupRequest::Input(input), _) => replica.raft.handle(now, *input),
+            (GroupRequest::SetTarget(voters), _) => replica.raft.set_target(now, voters),
             (GroupRequest::Close(done), _) => {
                 self.close(slot, SubmitError::Closed);
                 self.deferred.push(Deferred::Notify(done));

@@ -166,6 +166,9 @@ async fn plan(router: &Router, table: &Table) -> Result<(), Error> {
     if !directory.group.status()?.is_leader() || table.epoch == 0 {
         return Ok(());
     }
+    if directory.group.status()?.membership.target < table.replicas {
+        directory.group.set_voters(table.replicas).await?;
+    }
     let mut next = table.clone();
     next.plan(&directory.members()?);
     if next != *table {
@@ -268,6 +271,8 @@ impl Agent<'_> {
             self.catch_up(replica).await
         } else if !status.is_leader() {
             Ok(())
+        } else if status.membership.target < self.table.replicas {
+            Ok(replica.group.set_voters(self.table.replicas).await?)
         } else if self.shard.is_splitting {
             self.fill(replica).await
         } else if self.shard.joining.is_empty() {

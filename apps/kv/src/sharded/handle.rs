@@ -301,6 +301,15 @@ impl ShardedMap {
         self.0.router.directory.update(|table| table.split(shard)).await
     }
 
+    /// Raises the number of nodes that hold each shard. The copies are made in the background, as
+    /// far as there are nodes. Linearizable.
+    ///
+    /// # Errors
+    /// The number is above 9 or below the present one, or the directory is unavailable.
+    pub async fn set_replicas(&self, replicas: u8) -> Result<(), Error> {
+        self.0.router.directory.update(|table| table.set_replicas(replicas)).await
+    }
+
     /// Stops the map on this node, which affects all its handles. Afterwards the map can be
     /// reopened.
     pub async fn shutdown(self) {

@@ -243,6 +243,14 @@ impl Table {
         !is_skewed && self.split(number).is_ok()
     }
 
+    pub(super) fn set_replicas(&mut self, replicas: u8) -> Result<(), Error> {
+        if !(self.replicas..=9).contains(&replicas) {
+            return Err(Error::Invalid("a map's number of replicas can only be raised, up to 9"));
+        }
+        self.replicas = replicas;
+        Ok(())
+    }
+
     /// Marks a node for draining. Fails if fewer nodes than `replicas` would remain.
     pub(super) fn drain(&mut self, node: PeerId) -> Result<(), Error> {
         if !self.nodes.contains(&node) {

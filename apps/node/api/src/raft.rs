@@ -51,6 +51,13 @@ pub struct KvQuota {
     pub bytes: u64,
 }
 
+/// The number of voters of a store or a broker, or of each shard of a map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KvVoters {
+    /// The number, from 1 to 9.
+    pub members: u8,
+}
+
 impl From<OpenError> for Problem {
     fn from(error: OpenError) -> Self {
         let status = match &error {

@@ -17,7 +17,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 pub(crate) use self::application::ChainApplication;
 use self::first::FirstChain;
-use crate::groups::Groups;
+use crate::groups::{Forms, Groups};
 
 type Api = server::Api<EvmFeature>;
 
@@ -34,8 +34,9 @@ impl EvmFeature {
         for (name, chain) in config::founded(start.settings)? {
             let kind = &application::CHAIN;
             let latest = chain.encode();
-            let first = chain.with_rules(1).encode();
-            groups.found_either(&start.founding, kind, &name, latest, first, config::terms).await?;
+            let earlier = chain.with_rules(1).encode();
+            let forms = Forms { previous: latest.clone(), latest, earlier };
+            groups.found_joinable(&start.founding, kind, &name, forms, config::terms).await?;
             listed.push(name);
         }
         let first = FirstChain::new(groups, listed);

@@ -35,6 +35,7 @@ pub(crate) use self::{
     application::{Application, BallotResult, ElectiveMember, Member},
     dev::DevFolder,
     entry::GroupEntry,
+    founded::Forms,
     recoverable::Recoverable,
     registry::RegistryApplication,
     releases::{outdated_nodes, previous_nodes},

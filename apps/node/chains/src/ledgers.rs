@@ -16,7 +16,7 @@ use aether_node_frame::{
 };
 
 pub(crate) use self::application::LedgerApplication;
-use crate::groups::Groups;
+use crate::groups::{Forms, Groups};
 
 type Api = server::Api<LedgersFeature>;
 
@@ -31,8 +31,10 @@ impl LedgersFeature {
         let config = GenesisConfig { accounts, ..GenesisConfig::default() };
         for name in &founding.settings.ledgers {
             let kind = &application::LEDGER;
-            let strict = Setup::from(config.clone()).encode();
-            groups.found_either(founding, kind, name, strict, config.encode(), terms).await?;
+            let edition = |edition| Setup::from(config.clone()).edition(edition).encode();
+            let forms =
+                Forms { latest: edition(2), previous: edition(1), earlier: config.encode() };
+            groups.found_joinable(founding, kind, name, forms, terms).await?;
         }
         Ok(Self { groups: groups.clone() })
     }

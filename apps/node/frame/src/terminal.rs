@@ -17,11 +17,13 @@ mod waiting;
 pub use self::{
     connected::Connected,
     exit::{Interrupted, NetworkProblem, NoNode, TimedOut},
-    flags::{Common, Output, hex_id, lifetime, size_limit, ticket, time, whole_lifetime},
+    flags::{
+        Common, Output, hex_id, lifetime, list_limit, size_limit, ticket, time, whole_lifetime,
+    },
     input::{read_stdin, read_ticket},
     remote::{Remote, Secret},
     running::{block_on, block_on_stdin, runtime},
-    saving::save_as,
+    saving::{Destination, is_stdout, is_stream, is_taken, save_as},
     waiting::{until_stopped, watch_for},
 };
 pub use crate::typed::{peer, size};

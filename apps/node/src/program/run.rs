@@ -13,6 +13,7 @@ use aether_node_api::client::ApiFile;
 use aether_node_frame::{
     feature::{Features, Startup, StopStage},
     founding::{Founding, prepare_key},
+    replication::departures,
     server::{Listeners, Server, Shutdown, serve, tokens::ApiTokens},
     settings::{self, Auth, LogFormat, Override, Sources},
     system::{self, Caught, Signals},
@@ -145,6 +146,7 @@ pub(super) async fn open(
 ) -> anyhow::Result<(Features, Server)> {
     let tokens = ApiTokens::open(&settings.node.data, node.secret_key().public(), wall_now())
         .context("failed to read the list of revoked API tokens")?;
+    departures::begin(node).await;
     let mut server = Server::new(node, tokens, &settings.section()?, stopping);
     let mut start = Startup {
         node,

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     path::Path,
-    process::{Output, Stdio},
+    process::{Command, Output, Stdio},
     sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     thread,
     time::Duration,
@@ -194,4 +194,47 @@ async fn a_restore_is_whole_or_leaves_nothing() {
     fs::create_dir(folder.join("unfinished-restore")).unwrap();
     let start = ["run", "--preset", "local", "--mesh", "backup-whole", "--api", "127.0.0.1:0"];
     assert!(failure(&output(aether(home).args(start)), 1).contains("was interrupted"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(windows, ignore = "needs Unix: named pipes and /dev/stdout")]
+async fn data_is_written_straight_to_pipes_and_devices() {
+    let node = Node::start("backup-pipes", &[]).await;
+    let home = node.home.path();
+    fs::write(home.join("text"), "text").unwrap();
+    for line in ["space create s", "attachment put s a text", "kv create --members 1"] {
+        ok(&node, line);
+    }
+    let pipe = home.join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let gunzip =
+        || output(Command::new("gzip").arg("-t").stdin(File::open(home.join("got")).unwrap()));
+    let checks: [(&str, &dyn Fn() -> bool); 5] = [
+        ("backup create", &|| run(&node, "backup verify got").status.success()),
+        ("kv backup", &|| run(&node, "kv verify got").status.success()),
+        ("space export s", &|| run(&node, "space import got").status.success()),
+        ("attachment get s a", &|| fs::read(home.join("got")).unwrap() == b"text"),
+        ("debug bundle", &|| gunzip().status.success()),
+    ];
+    for (command, is_intact) in checks {
+        let line = format!("-o json {command} /dev/stdout");
+        let piped = run(&node, &line);
+        assert!(piped.status.success(), "{line}: {}", stderr(&piped));
+        fs::write(home.join("got"), piped.stdout).unwrap();
+        assert!(is_intact(), "{line}");
+
+        let words: Vec<_> = line.split(' ').collect();
+        let file = File::create(home.join("got")).unwrap();
+        assert!(output(node.aether(&words).stdout(file)).status.success() && is_intact(), "{line}");
+
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        failure(&output(node.aether(&words).stdout(writer)), 1);
+
+        let path = pipe.clone();
+        let reader = thread::spawn(move || fs::read(path).unwrap());
+        ok(&node, &format!("{command} pipe"));
+        fs::write(home.join("got"), reader.join().unwrap()).unwrap();
+        assert!(is_intact() && !pipe.is_file(), "{command}");
+    }
 }

@@ -241,6 +241,7 @@ async fn settings_are_compared_at_the_founding_and_afterwards() {
     let a = start(Some(a), "a", &text, Some(&b)).await;
     until("both to be ready", || async { is_ready(&a).await && is_ready(&b).await }).await;
     until_doctor_says(&a, "has 2 validators").await;
+    assert_eq!(a.client.ledger_rules("coins").await.unwrap().edition, 2);
 
     let edited = edited.replace("'default'", "'default', 'added'");
     let a = start(Some(a), "a", &edited, Some(&b)).await;

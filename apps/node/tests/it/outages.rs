@@ -3,6 +3,7 @@
 use std::{fs, process::Output};
 
 use aether_node::api::{ReplicaState, Replication, ReplicationKind, ReplicationState};
+use aether_store::{Batch, Durability, Options, Store};
 use tempfile::TempDir;
 
 use crate::support::{Node, data, failure, http, output, stderr, stdout, until};
@@ -52,6 +53,26 @@ async fn until_told_of_loss(node: &Node, advice: &str) {
     assert_eq!(run(node, "doctor").status.code(), Some(5));
     assert!(failure(&run(node, "health"), 1).contains("a copy that this node lacks"));
     ok(node, "health --local");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_left_under_an_earlier_release_is_ready() {
+    let ([first, _second, third], _) = three("outages-left", "kv create", "kv join").await;
+    ok(&third, "kv leave --force");
+    let home = kill(third);
+    let store = Store::open(data(home.path()).join("store"), Options::default()).unwrap();
+    let mut batch = Batch::new();
+    let departures = store.keyspace("departures").unwrap();
+    for row in departures.prefix(b"") {
+        batch.remove(&departures, &row.unwrap().0[..]);
+    }
+    store.commit(batch, Durability::Synced).await.unwrap();
+    drop((departures, store));
+
+    let third = start(home, &first).await;
+    third.until_logged("a peer counts on a copy that this node lacks").await;
+    assert_eq!(probe(&third, "/health/ready").await, 200);
+    assert!(stdout(&run(&third, "doctor")).contains("otherwise remove this node there"));
 }
 
 /// Starts three nodes, runs `create` on the first and `join` on the others. Returns the ticket too.

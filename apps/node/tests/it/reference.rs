@@ -1,6 +1,6 @@
 //! The manual's references of commands and settings are made from the program's own help.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use crate::{
     golden::{assert_golden, entries, help, subcommands},
@@ -41,23 +41,42 @@ fn item(entry: &str) -> String {
     format!("- `{syntax}`: {}", prose(text)).trim_end().to_owned()
 }
 
-fn describe(home: &Path, command: &[&str], summary: &str, lines: &mut Vec<String>) {
+/// The reference, as far as it is written.
+struct Page {
+    lines: Vec<String>,
+    /// The arguments and flags that the current section has described.
+    described: BTreeSet<String>,
+}
+
+fn describe(home: &Path, command: &[&str], summary: &str, page: &mut Page) {
     let help = help(home, command);
     if let [name] = command {
-        lines.extend([String::new(), format!("## {name}")]);
+        page.lines.extend([String::new(), format!("## {name}")]);
+        page.described.clear();
     }
     let subcommands = subcommands(&help);
     let usage = help.lines().find_map(|line| line.strip_prefix("Usage: ")).expect("it has a usage");
     if !command.is_empty() {
-        lines.push(String::new());
-        lines.push(format!("**`{}`**: {}", usage.replace(" [OPTIONS]", ""), prose(summary)));
+        let mut usage = usage.replace(" [OPTIONS]", "");
+        let mut items = Vec::new();
         let flags = [entries(&help, "Arguments:"), entries(&help, "Options:")].concat();
-        lines.extend(flags.iter().filter(|flag| !is_shared(flag)).map(|flag| item(flag)));
+        for flag in flags.iter().filter(|flag| !is_shared(flag)) {
+            let name = flag.split_whitespace().find(|word| word.starts_with("--"));
+            if page.described.insert(item(flag)) {
+                items.push(item(flag));
+            } else if let Some(name) =
+                name.filter(|name| flag.starts_with('-') && !usage.contains(name))
+            {
+                usage = format!("{usage} [{name}]");
+            }
+        }
+        page.lines.extend([String::new(), format!("**`{usage}`**: {}", prose(summary))]);
+        page.lines.extend(items);
     }
     for entry in subcommands {
         let (name, summary) = entry.split_once(' ').expect("a command has a summary");
         if name != "help" {
-            describe(home, &[command, &[name]].concat(), summary, lines);
+            describe(home, &[command, &[name]].concat(), summary, page);
         }
     }
 }
@@ -65,13 +84,15 @@ fn describe(home: &Path, command: &[&str], summary: &str, lines: &mut Vec<String
 #[test]
 fn the_reference_of_commands_is_current() {
     let home = tempfile::tempdir().unwrap();
-    let intro = "`aether COMMAND --help` says the same, and sometimes more. All commands that ask \
-                 a node take these flags:";
+    let intro = "`aether COMMAND --help` says the same, and sometimes more. An argument or flag \
+                 is described where its section first has it, and later only named. All commands \
+                 that ask a node take these flags:";
     let mut lines = ["# Commands", "", MADE, "", intro, ""].map(str::to_owned).to_vec();
     lines
         .extend(entries(&help(home.path(), &["status"]), "Options:").iter().map(|flag| item(flag)));
-    describe(home.path(), &[], "", &mut lines);
-    assert_golden("../../../../docs/reference/commands.md", &lines);
+    let mut page = Page { lines, described: BTreeSet::new() };
+    describe(home.path(), &[], "", &mut page);
+    assert_golden("../../../../docs/reference/commands.md", &page.lines);
 }
 
 #[test]

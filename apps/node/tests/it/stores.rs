@@ -2,6 +2,7 @@
 
 use std::process::Output;
 
+use aether_node_api::replication::{Replication, ReplicationState};
 use serde_json::{Value, json};
 
 use crate::support::{Node, aether, failure, http, output, stderr, stdout, until};
@@ -40,6 +41,46 @@ async fn a_member_is_replaced_by_one_command_and_its_etcd_api_follows() {
     let request = http().post(format!("{address}/v3/kv/range")).json(&json!({"key": "YS9iIGM="}));
     let found: Value = request.send().await.unwrap().json().await.unwrap();
     assert_eq!(found["kvs"][0]["value"], "LTE=");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_founded_with_one_voter_gets_three_and_outlives_its_founder() {
+    let run = |node: &Node, line: &str| output(&mut node.aether(&Vec::from_iter(line.split(' '))));
+    let done = |node: &Node, line: &str| {
+        let done = run(node, line);
+        assert!(done.status.success(), "{line}: {}", stderr(&done));
+        stdout(&done).trim().to_owned()
+    };
+    let founder = Node::start("growth", &[]).await;
+    let others = [Node::start("growth", &[]).await, Node::start("growth", &[]).await];
+    for (command, create) in
+        [("kv", "--members 1"), ("queue", "--members 1"), ("kv map", "m --shards 2 --replicas 1")]
+    {
+        let ticket = done(&founder, &format!("{command} create {create}"));
+        others.iter().for_each(|node| drop(done(node, &format!("{command} join {ticket}"))));
+    }
+    assert!(failure(&run(&others[0], "kv voters 3"), 1).contains("only the leader"));
+    for line in ["kv voters 3", "queue voters 3", "kv map replicas m 3"] {
+        done(&founder, line);
+    }
+    until("three voters of everything", || async {
+        let map = founder.client.shardmap("m").await.unwrap();
+        let all = others[0].client.replication().await.unwrap();
+        let is_whole = |health: &Replication| {
+            health.state == ReplicationState::Healthy
+                && health.members.iter().filter(|member| member.is_voter).count() == 3
+        };
+        map.shards.iter().all(|shard| shard.replicas.len() == 3) && all.iter().all(is_whole)
+    })
+    .await;
+    assert!(failure(&run(&founder, "kv voters 1"), 1).contains("remove members first"));
+    assert!(failure(&run(&founder, "kv map replicas m 1"), 1).contains("only be raised"));
+
+    drop(founder);
+    let puts = ('a'..='f').map(|key| format!("kv map put m {key} 1"));
+    for line in puts.chain(["kv put a 1".to_owned(), "queue push q task".to_owned()]) {
+        until(&line, || async { run(&others[0], &line).status.success() }).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

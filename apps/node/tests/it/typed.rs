@@ -69,26 +69,41 @@ async fn files_from_windows_are_read() {
 }
 
 #[tokio::test]
-async fn a_kept_development_ledger_refuses_other_flags() {
+async fn a_kept_development_ledger_is_set_aside_for_other_flags() {
     let home = tempfile::tempdir().unwrap();
     let dev = |accounts| {
         let mut command = aether(home.path());
         command.args("ledger dev --data kept --api 127.0.0.1:0 -o json --accounts".split(' '));
         Running::start(command.arg(accounts).stdout(Stdio::piped()).stderr(Stdio::piped()))
     };
-    read_line(dev("2").lines()).await;
+    let ledger = |line: &str| {
+        let mut command = aether(home.path());
+        command.args("--data kept ledger".split(' ')).args(line.split(' '));
+        output(command.env("AETHER_PASSWORD", "dev"))
+    };
+    let send = |from: &str| ledger(&format!("send dev bob 1 --from {from}"));
+    let balance = || stdout(&ledger("balance dev bob"));
+    let mut first = dev("2");
+    read_line(first.lines()).await;
+    let at_first = balance();
+    assert!(send("alice").status.success());
+    let paid = balance();
+    assert_ne!(paid, at_first);
+    drop(first);
+
     let mut other = dev("3");
-    assert_eq!(other.ended().await.code(), Some(1));
-    let said = std::io::read_to_string(other.0.stderr.take().unwrap()).unwrap();
+    read_line(other.lines()).await;
+    assert_eq!(balance(), at_first);
+    assert!(send("carol").status.success());
+    assert!(send("carol").status.success());
+    let said = other.0.stderr.take().unwrap();
+    drop(other);
+    let said = std::io::read_to_string(said).unwrap();
     assert!(said.contains("--accounts 2 --coins 1000000"), "{said}");
 
     let mut again = dev("2");
     let started: Value = serde_json::from_str(&read_line(again.lines()).await.0).unwrap();
-    let send = |from: &str| {
-        let mut command = aether(home.path());
-        command.args("--data kept ledger send dev bob 1 --from".split(' '));
-        output(command.arg(from).env("AETHER_PASSWORD", "dev"))
-    };
+    assert_eq!(balance(), paid);
     let alice = started["accounts"][0]["address"].as_str().unwrap();
     for from in [alice, &alice.to_uppercase()] {
         assert!(send(from).status.success(), "{from}");

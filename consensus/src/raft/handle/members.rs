@@ -1,11 +1,11 @@
-//! Member administration: checking health, removing members, and transferring leadership.
+//! Member administration: checking health, changing members, and transferring leadership.
 
 use std::time::Duration;
 
 use aether_core::PublicKey;
 use aether_mesh::identity::peer_id;
 
-use super::RaftGroup;
+use super::{RaftGroup, starting::MAX_VOTERS};
 use crate::{
     error::SubmitError,
     raft::{
@@ -74,7 +74,7 @@ impl<S> RaftGroup<S> {
         if status.membership.voters.iter().any(|id| id.node == *node) {
             check_removal(&self.health_without(Some(*node)).await?, node)?;
         }
-        match self.change(|status| find(status).map(Change::Remove)).await {
+        match self.change(|status| find(status).map(|id| request(Change::Remove(id)))).await {
             Err(SubmitError::Removed) if *node == status.me.node => Ok(()),
             result => result,
         }
@@ -90,16 +90,51 @@ impl<S> RaftGroup<S> {
         let voter = voter.ok_or_else(|| SubmitError::Refused {
             reason: "the target node is not a voter".into(),
         })?;
-        self.change(|it| (it.leader != Some(voter)).then_some(Change::Transfer(voter))).await
+        self.change(|it| (it.leader != Some(voter)).then(|| request(Change::Transfer(voter)))).await
+    }
+
+    /// Sets the number of voters that the group is to have, and waits until that is committed.
+    /// Learners then become voters as they catch up. Only the leader can do this.
+    ///
+    /// # Errors
+    /// This member isn't the leader, the number is above 9 or below that of the present voters, or
+    /// the group has no majority.
+    pub async fn set_voters(&self, voters: u8) -> Result<(), SubmitError> {
+        self.snapshot().await?;
+        let status = self.status()?;
+        let present = status.membership.voters.len();
+        let refusal = match status.leader {
+            _ if !(1..=MAX_VOTERS).contains(&voters) => {
+                Some(format!("invalid number of voters: {voters}, expected 1 to {MAX_VOTERS}"))
+            }
+            _ if usize::from(voters) < present => Some(format!(
+                "{voters} voters are fewer than the present {present}: remove members first"
+            )),
+            Some(leader) if leader != status.me && status.membership.target != voters => {
+                let leader = peer_id(&leader.node);
+                Some(format!("only the leader changes the number of voters: ask {leader}"))
+            }
+            _ => None,
+        };
+        if let Some(reason) = refusal {
+            return Err(SubmitError::Refused { reason });
+        }
+        let next = |status: &Status| {
+            (status.membership.target != voters).then_some(GroupRequest::SetTarget(voters))
+        };
+        self.change(next).await
     }
 
     /// Repeatedly requests the change that `next` derives from the status, until `next` returns
     /// `None`.
-    async fn change(&self, next: impl Fn(&Status) -> Option<Change>) -> Result<(), SubmitError> {
+    async fn change(
+        &self,
+        next: impl Fn(&Status) -> Option<GroupRequest>,
+    ) -> Result<(), SubmitError> {
         let repeat = async {
             let mut status = self.status()?;
             while let Some(change) = next(&status) {
-                self.send(GroupRequest::Input(Box::new(Input::Change(change)))).await?;
+                self.send(change).await?;
                 let is_step = |it: &Status| {
                     (it.leader, &it.membership) != (status.leader, &status.membership)
                 };
@@ -110,6 +145,10 @@ impl<S> RaftGroup<S> {
         };
         tokio::time::timeout(self.timeout, repeat).await.unwrap_or(Err(SubmitError::Expired))
     }
+}
+
+fn request(change: Change) -> GroupRequest {
+    GroupRequest::Input(Box::new(Input::Change(change)))
 }
 
 /// Refuses a removal that would halt the group.

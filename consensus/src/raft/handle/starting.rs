@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The maximum number of voters.
-const MAX_VOTERS: u8 = 9;
+pub(super) const MAX_VOTERS: u8 = 9;
 
 pub(super) fn check_founding(name: &str, voters: u8) -> Result<(), OpenError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/".contains(c);

@@ -7,7 +7,7 @@ use reqwest::Method;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
-use super::{KvQuota, KvTicket};
+use super::{KvQuota, KvTicket, KvVoters};
 use crate::{
     client::{Client, ClientError, Query, TIMEOUT},
     replication::kind::{Cluster, Kind},
@@ -62,6 +62,12 @@ impl Client {
         let peer = peer.to_string();
         self.done(self.request(Method::POST, &cluster.path(&["members", &peer, "lead"]), &[])?)
             .await
+    }
+
+    /// Sets the number of voters. Ask the leader of a store or broker, or any node of a map.
+    pub async fn set_voters(&self, cluster: Cluster<'_>, members: u8) -> Result<(), ClientError> {
+        let request = self.request(Method::PUT, &cluster.path(&["voters"]), &[])?;
+        self.done(request.json(&KvVoters { members })).await
     }
 
     /// Confirms to the node's stores, maps and broker that its clock is right after a large jump.

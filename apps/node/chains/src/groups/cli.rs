@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use aether_mesh::PeerId;
 use aether_node_api::groups::{NewGroup, client::GroupCall};
 use aether_node_frame::{
-    terminal::{self, Remote, time},
+    terminal::{self, Remote, list_limit, time},
     typed,
 };
 use clap::{Args, Subcommand};
@@ -280,7 +280,7 @@ pub enum Group {
         prefix: String,
         /// Maximum number of names
         #[arg(long, default_value_t = 1000, value_name = "NAMES")]
-        #[arg(value_parser = typed::count::<usize>)]
+        #[arg(value_parser = list_limit::<usize>)]
         limit: usize,
         /// Read this node's state without consulting the group; it may be stale
         #[arg(long)]

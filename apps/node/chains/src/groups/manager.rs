@@ -185,7 +185,7 @@ impl Groups {
     /// Leaves a group. The group's data, most importantly this node's votes, stays in the store and
     /// is reused on rejoining. Requires `force` while other members may rely on this node's vote:
     /// from the time the node signs the validator list until it is replaced as a validator.
-    pub(super) async fn leave(&self, which: &str, force: bool) -> Result<(), GroupsError> {
+    pub(crate) async fn leave(&self, which: &str, force: bool) -> Result<(), GroupsError> {
         let entry = self.get(which).await?;
         if !force {
             entry.check_not_needed().await?;

@@ -10,7 +10,7 @@ use std::{
 use aether_ledger::{RequestId, TransactionId, tokens::Symbol};
 use aether_mesh::PeerId;
 use aether_node_frame::{
-    terminal::{self, Remote, lifetime, whole_lifetime},
+    terminal::{self, Remote, lifetime, list_limit, whole_lifetime},
     typed,
 };
 use clap::{Args, Subcommand};
@@ -115,8 +115,8 @@ pub struct Init {
     /// address or key name. Without one, the validators vote [default: nobody]
     #[arg(long, value_name = "WHO", value_parser = typed::trimmed::<String>)]
     pub(super) governor: Option<String>,
-    /// Let nodes of release 0.1.0 join; refused calls are then free until version 3 of the rules
-    /// [default: if the mesh has such a node]
+    /// Let nodes of release 585bb69 or earlier join; refused calls are then free until version 3 of
+    /// the rules [default: if the mesh has such a node]
     #[arg(long)]
     pub(super) lenient: bool,
     /// 1 lets nodes of release 0.1.1 join; the ledger then reaches 2 with version 4 of the rules
@@ -161,7 +161,7 @@ pub enum LedgerCommand {
         /// Version of the rules, which begins once a quorum has voted for it
         #[arg(long, value_name = "VERSION", value_parser = typed::number::<u32>)]
         rules: u32,
-        /// Vote even though the mesh has a node of release 0.1.0
+        /// Vote even though the mesh has a node of release 585bb69 or earlier
         #[arg(long)]
         force: bool,
     },
@@ -299,7 +299,7 @@ pub enum LedgerCommand {
 #[derive(Debug, Args)]
 pub struct Period {
     /// Maximum number of payments, fees and other rows [default: 50, or all with --month or --csv]
-    #[arg(long, value_name = "PAYMENTS", value_parser = typed::count::<usize>)]
+    #[arg(long, value_name = "PAYMENTS", value_parser = list_limit::<usize>)]
     pub(super) limit: Option<usize>,
     /// Only this month (UTC), such as 2026-12
     #[arg(long, value_name = "MONTH", value_parser = month)]

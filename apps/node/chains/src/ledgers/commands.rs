@@ -186,8 +186,8 @@ async fn note_if_lenient(node: &Connected, id: &str, new: &NewLedger) -> anyhow:
             None => format!("validators run `aether ledger vote {name} --rules 3`"),
         };
         output::note(&format!(
-            "refused calls are free, so that nodes of release 0.1.0 can join; once all nodes are \
-             upgraded, {how}"
+            "refused calls are free, so that nodes of release 585bb69 or earlier can join; once \
+             all nodes are upgraded, {how}"
         ));
     }
     Ok(())

@@ -226,7 +226,7 @@ async fn payments(
         )
     };
     let before = before.map(|text| place(&text).ok_or_else(wrong)).transpose()?;
-    let limit = params::page_limit(limit.unwrap_or(DEFAULT_PAYMENTS), MAX_PAYMENTS)?;
+    let limit = params::page_limit(limit.unwrap_or(DEFAULT_PAYMENTS), MAX_PAYMENTS);
     let events = read_current(&api, &ledger, move |ledger, view| {
         ledger.newest(view, address.as_bytes(), before, limit + 1)
     });

@@ -38,10 +38,7 @@ pub fn parse_id(what: &str, text: &str) -> Result<Hash, Problem> {
     typed::hash(text).map_err(|why| invalid(format!("invalid {what} id {text:?}: {why}")))
 }
 
-/// Returns the length of a page. An empty page would look like the end of the list.
-pub fn page_limit<T: Ord + From<u8>>(limit: T, most: T) -> Result<T, Problem> {
-    if limit == T::from(0) {
-        return Err(invalid("invalid `limit` 0: give at least 1, or omit it".to_owned()));
-    }
-    Ok(limit.min(most))
+/// Returns the length of a page: at least 1, since an empty page would look like the list's end.
+pub fn page_limit<T: Ord + From<u8>>(limit: T, most: T) -> T {
+    limit.clamp(T::from(1), most)
 }

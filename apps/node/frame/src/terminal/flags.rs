@@ -69,6 +69,15 @@ pub fn size_limit(text: &str) -> Result<u64, String> {
     Ok(bytes)
 }
 
+/// Parses the length of a list. Elsewhere 0 lifts a limit, so it warns.
+pub fn list_limit<T: typed::Whole + From<u8> + PartialEq>(text: &str) -> Result<T, String> {
+    let limit = typed::number(text)?;
+    if limit == T::from(0) {
+        output::note("warning: --limit 0 doesn't lift the limit; give a large number instead");
+    }
+    Ok(limit)
+}
+
 /// Parses how long to wait. Nobody waits for months, so `5M` is refused.
 pub fn time(text: &str) -> Result<Duration, String> {
     if typed::has_bare_months(text) {

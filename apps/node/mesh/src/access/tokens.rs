@@ -1,8 +1,8 @@
 //! `aether api`: access to this node's HTTP API.
 
 use std::{
-    fs::{self, File},
-    io::{self, Seek as _, Write as _},
+    fs,
+    io::{self, Write as _},
     path::Path,
 };
 
@@ -18,6 +18,7 @@ use aether_node_frame::{
     server::tokens::{self, ApiTokens},
     terminal::{Common, Connected, NoNode, Output, Remote, Secret, output, unchanged},
 };
+use aether_store::files::{self, AtomicFile};
 use anyhow::Context as _;
 use serde::Serialize;
 
@@ -55,7 +56,7 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     let token = made.to_text();
     let id = peer_id(&made.id()).to_string();
     let expires = made.grant().expires;
-    if let Err(error) = record(&data.join(ISSUED), &format!("{id} {role} {expires}\n")) {
+    if let Err(error) = record(&data, &format!("{id} {role} {expires}\n")) {
         output::note(&format!(
             "failed to record the token's id in {}: {error}",
             data.join(ISSUED).display()
@@ -85,17 +86,22 @@ fn unexpired(line: &str) -> Option<[&str; 3]> {
 }
 
 /// Adds a line to the list, and drops those of expired tokens.
-fn record(path: &Path, line: &str) -> io::Result<()> {
-    let mut file =
-        File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+fn record(data: &Path, line: &str) -> io::Result<()> {
     // Other commands may issue tokens at the same time.
-    file.lock()?;
-    let issued = io::read_to_string(&file)?;
+    let _lock = files::lock_dir(data)?;
+    let path = data.join(ISSUED);
+    let issued = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        issued => issued?,
+    };
     let kept = issued.split_inclusive('\n').filter(|line| unexpired(line).is_some());
-    let list = kept.collect::<String>() + line;
-    file.rewind()?;
-    file.write_all(list.as_bytes())?;
-    file.set_len(list.len() as u64)
+    let mut list = AtomicFile::keeping_permissions(&path)?;
+    list.write_all((kept.collect::<String>() + line).as_bytes())?;
+    list.commit()?;
+    // Root may have written the list, and the node must be able to back it up.
+    #[cfg(unix)]
+    system::give(&path, &fs::metadata(data)?)?;
+    Ok(())
 }
 
 /// Lists the recorded tokens that are neither revoked nor expired.

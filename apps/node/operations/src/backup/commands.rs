@@ -15,12 +15,9 @@ use aether_node_frame::terminal::system_node;
 use aether_node_frame::{
     encryption::Encrypt,
     feature::StoredAccess,
-    terminal::{Common, Connected, Output, Remote, output, save_as},
+    terminal::{Common, Connected, Output, Remote, is_stdout, output, save_as},
 };
-use aether_store::{
-    Options, Store,
-    files::{AtomicFile, Readers},
-};
+use aether_store::{Options, Store, files::Readers};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use indicatif::HumanBytes;
@@ -118,14 +115,14 @@ fn open(path: &Path) -> anyhow::Result<Box<dyn Read + Send>> {
     Ok(Box::new(File::open(path).with_context(|| format!("can't read {}", path.display()))?))
 }
 
-/// Has `source` write a checked backup to stdout, or to a file that then replaces `path`.
+/// Has `source` write a checked backup to stdout, a pipe, or a file that then replaces `path`.
 fn create(
     common: &Common,
     path: &Path,
     encrypt: &Encrypt,
     source: impl FnOnce(&mut dyn Write) -> anyhow::Result<Summary>,
 ) -> anyhow::Result<()> {
-    if path == Path::new("-") {
+    if path == Path::new("-") || is_stdout(path) {
         ensure!(
             !io::stdout().is_terminal(),
             "refusing to write a binary backup to a terminal: redirect stdout, or give a file name"
@@ -143,14 +140,9 @@ fn create(
         return Ok(());
     }
     let failed = || format!("can't write {}", path.display());
-    ensure!(
-        path.is_file() || !path.exists(),
-        "{} is not a regular file: give a file name, or - for stdout",
-        path.display()
-    );
     let mut new = encrypt.wrap(save_as(path, Readers::Owner).with_context(failed)?)?;
     let summary = source(new.writer())?;
-    new.finish().and_then(AtomicFile::commit).with_context(failed)?;
+    new.finish().and_then(|new| new.commit(true)).with_context(failed)?;
     print(common, "saved", &summary)
 }
 

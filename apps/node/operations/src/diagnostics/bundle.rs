@@ -9,7 +9,7 @@ use std::{
 };
 
 use aether_mesh::access::wall_now;
-use aether_node_frame::terminal::{Common, Output, Remote, output, save_as};
+use aether_node_frame::terminal::{Common, Output, Remote, is_stdout, is_taken, output, save_as};
 use aether_store::files::Readers;
 use anyhow::{Context as _, bail, ensure};
 use flate2::{Compression, write::GzEncoder};
@@ -39,7 +39,7 @@ pub(super) async fn write(
     let file = args.file.unwrap_or_else(|| format!("{folder}.tar.gz").into());
     ensure!(!file.is_dir(), "{} is a folder: name the archive's file", file.display());
     ensure!(
-        args.force || file.symlink_metadata().is_err(),
+        args.force || !is_taken(&file),
         "{} exists: choose another name, or pass --force to replace it",
         file.display()
     );
@@ -61,10 +61,11 @@ pub(super) async fn write(
     let bytes = archive(texts, now)?;
     let saved = save_as(&file, Readers::Owner).and_then(|mut new| {
         new.write_all(&bytes)?;
-        if args.force { new.commit() } else { new.commit_new() }
+        new.commit(args.force)
     });
     saved.with_context(|| format!("can't write {}", file.display()))?;
-    if common.output == Output::Json {
+    let may_print = !is_stdout(&file);
+    if may_print && common.output == Output::Json {
         let missing = missing.iter().map(|(part, why)| json!({ "part": part, "why": why }));
         let missing: Vec<_> = missing.collect();
         return Ok(output::json(&json!({ "file": file.to_string_lossy(), "missing": missing }))?);
@@ -75,7 +76,10 @@ pub(super) async fn write(
         output::note(&format!("warning: left out {name}{more}: {why}"));
     }
     output::note("secrets are hidden, but names and addresses are not: see the README inside");
-    Ok(output::line(&file.to_string_lossy())?)
+    if may_print {
+        output::line(&file.to_string_lossy())?;
+    }
+    Ok(())
 }
 
 fn archive<'a>(

@@ -49,9 +49,9 @@ pub(crate) struct LostCopiesFeature {
     peers: Peers,
     /// `None` until a peer has been asked.
     lost: watch::Receiver<Option<Lost>>,
-    /// Whether anyone on the internet can be a peer. A claim has no proof, so it then isn't enough
-    /// to make the node unready.
-    is_public: bool,
+    /// Whether a claim is too weak to make the node unready. It has no proof if anyone on the
+    /// internet can be a peer, and the node may have left under a release that didn't note it.
+    is_doubtful: bool,
 }
 
 impl LostCopiesFeature {
@@ -77,7 +77,8 @@ impl LostCopiesFeature {
         });
         let is_public =
             start.settings.node.preset == Preset::Internet && start.node.access().is_none();
-        Ok(Self { peers, lost, is_public })
+        let is_doubtful = is_public || !departures::are_complete(start.node);
+        Ok(Self { peers, lost, is_doubtful })
     }
 
     /// Returns the lost copies, without those that the node has got since it last asked.
@@ -102,7 +103,7 @@ impl LostCopiesFeature {
         let subject = Subject { kind, name, me: self.peers.node.secret_key().public() };
         let says = format!("{name}: {peer} counts this node as a member, but it has no copy");
         Some(Finding {
-            critical: !self.is_public,
+            critical: !self.is_doubtful,
             key: Some(format!("{name}: no copy")),
             ..findings::problem(&kind.to_string(), &says, Some(&subject.advice(advice::WIPED)))
         })
@@ -116,7 +117,7 @@ impl Feature for LostCopiesFeature {
 
     fn report(&self) -> BoxFuture<'_, Report> {
         async {
-            let is_unready = !self.is_public && !self.lost().await.is_empty();
+            let is_unready = !self.is_doubtful && !self.lost().await.is_empty();
             let why = "other members count on a copy that this node lacks: run `aether doctor`";
             let peer_failures = Vec::from_iter(is_unready.then(|| why.to_owned()));
             Report { peer_failures, ..Report::default() }

@@ -1,7 +1,6 @@
 //! `aether attachment`.
 
 use std::{
-    fs,
     io::{self, Write as _},
     path::Path,
     time::Duration,
@@ -9,7 +8,7 @@ use std::{
 
 use aether_node_api::client::Events;
 use aether_node_frame::terminal::{
-    Common, Connected, Output, output, save_as, unchanged, until_stopped,
+    Common, Connected, Output, is_stream, is_taken, output, save_as, unchanged, until_stopped,
 };
 use aether_store::files::Readers;
 use anyhow::{Context as _, bail, ensure};
@@ -26,7 +25,10 @@ const CHUNK: usize = 256 << 10;
 const INTERRUPTED: &str = "the download was interrupted: run the command again";
 
 pub(crate) async fn attachment(common: &Common, command: Attachment) -> anyhow::Result<()> {
-    until_stopped(false, run(common, command)).await
+    // A handler of Ctrl-C couldn't run while a pipe blocks, and has no file to delete.
+    let may_block = matches!(&command, Attachment::Get { file, .. } if is_stream(file));
+    let work = Box::pin(run(common, command));
+    if may_block { work.await } else { until_stopped(false, work).await }
 }
 
 async fn run(common: &Common, command: Attachment) -> anyhow::Result<()> {
@@ -36,7 +38,7 @@ async fn run(common: &Common, command: Attachment) -> anyhow::Result<()> {
         }
         Attachment::Get { target, file, force, id, timeout } => {
             let is_stdout = file == Path::new("-");
-            if !is_stdout && !force && fs::symlink_metadata(&file).is_ok() {
+            if !is_stdout && !force && is_taken(&file) {
                 bail!("{} already exists; choose another name, or pass --force", file.display());
             }
             let node = connect(common, &target, timeout)?;
@@ -131,8 +133,7 @@ async fn save(mut content: Events<Bytes>, file: &Path, force: bool) -> anyhow::R
     while let Some(chunk) = content.next().await {
         partial.write_all(&chunk.context(INTERRUPTED)?).with_context(failed)?;
     }
-    let committed = if force { partial.commit() } else { partial.commit_new() };
-    committed.with_context(failed)
+    partial.commit(force).with_context(failed)
 }
 
 async fn list(common: &Common, node: &Connected, space: &str, prefix: &str) -> anyhow::Result<()> {

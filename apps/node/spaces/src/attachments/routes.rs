@@ -67,7 +67,7 @@ async fn list(
 ) -> Result<Json<AttachmentPage>, Problem> {
     let files = files_of(&api, &space, None).await?;
     let _permit = api.work_permit().await?;
-    let limit = params::page_limit(limit.unwrap_or(PAGE), PAGE)?;
+    let limit = params::page_limit(limit.unwrap_or(PAGE), PAGE);
     let read = aether_task::spawn_blocking(move || {
         let page = files.list(&prefix, after.as_deref(), limit).map_err(problem)?;
         page.into_iter().map(|file| describe(&files, file)).collect::<Result<Vec<_>, _>>()

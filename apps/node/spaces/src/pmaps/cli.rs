@@ -5,7 +5,7 @@ use std::time::Duration;
 use aether_mesh::PeerId;
 use aether_node_api::pmaps::{Level, client::PmapCall};
 use aether_node_frame::{
-    terminal::{self, Remote, time},
+    terminal::{self, Remote, list_limit, time},
     typed,
 };
 use clap::{Args, Subcommand};
@@ -133,7 +133,7 @@ pub enum Pmap {
         prefix: String,
         /// Maximum number of keys
         #[arg(long, default_value_t = 1000, value_name = "KEYS")]
-        #[arg(value_parser = typed::count::<usize>)]
+        #[arg(value_parser = list_limit::<usize>)]
         limit: usize,
     },
 }

@@ -11,7 +11,7 @@ use aether_node_api::spaces::{SpaceGrant, SpaceMode, SpaceRole};
 use aether_node_frame::{
     encryption::{Decrypt, Encrypt},
     terminal::{
-        self, Remote, hex_id, lifetime,
+        self, Remote, hex_id, lifetime, list_limit,
         table::{BadLineFlags, FormFlags},
         time,
     },
@@ -326,7 +326,7 @@ pub struct ScanArgs {
     pub prefix: String,
     /// Maximum number of keys
     #[arg(long, default_value_t = 1000, value_name = "KEYS")]
-    #[arg(value_parser = typed::count::<usize>)]
+    #[arg(value_parser = list_limit::<usize>)]
     pub limit: usize,
 }
 

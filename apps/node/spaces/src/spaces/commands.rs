@@ -14,7 +14,7 @@ use std::{
 use aether_mesh::PeerId;
 use aether_node_api::{client::ClientError, spaces as types};
 use aether_node_frame::terminal::{
-    Common, Connected, Output, Remote, output, read_ticket, unchanged, until_stopped,
+    Common, Connected, Output, Remote, is_stream, output, read_ticket, unchanged, until_stopped,
 };
 use anyhow::{Context as _, bail};
 use comfy_table::{Cell, Color};
@@ -27,7 +27,10 @@ const FIRST_ENTRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn space(common: &Common, command: Space) -> anyhow::Result<()> {
     let only_watches = matches!(command, Space::Watch(_));
-    until_stopped(only_watches, run(common, command)).await
+    // A handler of Ctrl-C couldn't run while a pipe blocks, and has no file to delete.
+    let may_block = matches!(&command, Space::Export { file, .. } if is_stream(file));
+    let work = Box::pin(run(common, command));
+    if may_block { work.await } else { until_stopped(only_watches, work).await }
 }
 
 async fn run(common: &Common, command: Space) -> anyhow::Result<()> {

@@ -114,6 +114,14 @@ pub enum Kv {
         #[command(flatten)]
         place: StoreArgs,
     },
+    /// Change the number of voters, at the leader; learners are promoted until it is reached
+    Voters {
+        /// 3 tolerate one failure, 5 tolerate two
+        #[arg(value_parser = typed::number::<u8>)]
+        members: u8,
+        #[command(flatten)]
+        place: StoreArgs,
+    },
     /// Transfer leadership to another voter
     MoveLeader {
         /// The voter's peer id

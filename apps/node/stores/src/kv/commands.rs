@@ -81,19 +81,17 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
         Kv::Remove { peer, place } => {
             node.explain(client.remove_store_member(&place.store, peer).await)
         }
+        Kv::Voters { members, place } => {
+            let before = unchanged::look(client.store(&place.store)).await;
+            let before = before.map(|store| store.wanted_voters);
+            commands::set_voters(node, Cluster::store(&place.store), before, members).await
+        }
         Kv::MoveLeader { peer, place } => {
             commands::move_leader(node, Cluster::store(&place.store), peer).await
         }
         Kv::ConfirmTime(_) => commands::confirm_time(node).await,
         Kv::Leave { force, place } => node.explain(client.leave_store(&place.store, force).await),
-        Kv::Quota { bytes, place } => {
-            let before = unchanged::look(client.store(&place.store)).await;
-            node.explain(client.set_store_quota(&place.store, bytes).await)?;
-            if let Some(old) = before {
-                commands::note_quota(old.size, old.quota, bytes);
-            }
-            Ok(())
-        }
+        Kv::Quota { bytes, place } => set_quota(node, &place.store, bytes).await,
         Kv::Backup { file, place } => {
             backup::save::<StoreBackup>(common, node, &place.store, &file, BackupSource::Local)
                 .await
@@ -101,6 +99,15 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
         Kv::Verify { file } => backup::verify::<StoreBackup>(common, &file),
         Kv::Map(command) => Box::pin(maps::commands::run(common, node, command)).await,
     }
+}
+
+async fn set_quota(node: &Connected, store: &str, bytes: u64) -> anyhow::Result<()> {
+    let before = unchanged::look(node.client.store(store)).await;
+    node.explain(node.client.set_store_quota(store, bytes).await)?;
+    if let Some(old) = before {
+        commands::note_quota(old.size, old.quota, bytes);
+    }
+    Ok(())
 }
 
 impl NewStoreArgs {
@@ -126,6 +133,7 @@ impl Kv {
             | Self::Delete { place, .. }
             | Self::Scan { place, .. }
             | Self::Remove { place, .. }
+            | Self::Voters { place, .. }
             | Self::MoveLeader { place, .. }
             | Self::Leave { place, .. }
             | Self::Quota { place, .. }

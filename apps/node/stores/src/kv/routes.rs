@@ -10,7 +10,7 @@ use aether_mesh::access::Role;
 use aether_node_api::{
     kv::{KvRestore, KvStore, KvStores, NewKvStore},
     problem::Problem,
-    raft::{KvQuota, KvTicket},
+    raft::{KvQuota, KvTicket, KvVoters},
 };
 use aether_node_frame::{
     feature::Endpoint,
@@ -48,6 +48,7 @@ pub(super) fn table() -> Routes {
         .admin(routes!(ticket))
         .admin(routes!(remove_member))
         .admin(routes!(lead))
+        .admin(routes!(set_voters))
         .admin(routes!(leave))
         .admin(routes!(recover))
         .admin(routes!(set_quota))
@@ -181,6 +182,22 @@ async fn lead(
     Path((name, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     api.stores.move_leader(&name, &peer).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Sets the number of voters, which learners then fill. Only the leader accepts this.
+#[utoipa::path(put, path = "/v1/stores/{store}/voters", params(("store" = String, Path)),
+    request_body = KvVoters,
+    responses(
+        (status = 204),
+        (status = 504, description = "Too few voters are up.", body = Problem),
+    ))]
+async fn set_voters(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    Json(KvVoters { members }): Json<KvVoters>,
+) -> Result<StatusCode, Problem> {
+    api.stores.get(&name)?.set_voters(members).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -10,9 +10,8 @@ use aether_node_api::{
     problem::Problem,
     spaces::{MapEntry, MapPage},
 };
-use aether_node_frame::{
-    terminal::{Common, Connected, output::json_value, scan::ScanPrinter},
-    typed,
+use aether_node_frame::terminal::{
+    Common, Connected, list_limit, output::json_value, scan::ScanPrinter,
 };
 use axum::{
     Json,
@@ -128,7 +127,7 @@ pub struct ScanArgs {
     pub(super) prefix: String,
     /// Maximum number of keys
     #[arg(long, default_value_t = 1000, value_name = "KEYS")]
-    #[arg(value_parser = typed::count::<usize>)]
+    #[arg(value_parser = list_limit::<usize>)]
     pub(super) limit: usize,
 }
 

@@ -8,7 +8,7 @@ use aether_mesh::PeerId;
 use aether_node_api::queues::{TaskState, WorkerSignal};
 use aether_node_frame::{
     settings::Flags,
-    terminal::{self, Remote, lifetime, size, time},
+    terminal::{self, Remote, lifetime, list_limit, size, time},
     typed,
 };
 use clap::{Args, Subcommand, builder::Resettable, error::ErrorKind};
@@ -72,7 +72,7 @@ pub enum QueueCommand {
         #[arg(long, default_value = "ready")]
         state: TaskState,
         /// Maximum number of tasks to list
-        #[arg(long, default_value_t = 100, value_parser = typed::count::<u32>)]
+        #[arg(long, default_value_t = 100, value_parser = list_limit::<u32>)]
         limit: u32,
     },
     /// Show a task
@@ -183,6 +183,12 @@ pub enum BrokerCommand {
         /// The member's peer id
         #[arg(value_parser = terminal::peer)]
         peer: PeerId,
+    },
+    /// Change the number of voters, at the leader; learners are promoted until it is reached
+    Voters {
+        /// 3 tolerate one failure, 5 tolerate two
+        #[arg(value_parser = typed::number::<u8>)]
+        members: u8,
     },
     /// Transfer leadership to another voter
     MoveLeader {

@@ -81,6 +81,7 @@ pub(super) fn table() -> Routes {
         .admin(routes!(broker::ticket))
         .admin(routes!(broker::remove_member))
         .admin(routes!(broker::lead))
+        .admin(routes!(broker::set_voters))
         .admin(routes!(broker::backup))
         .admin(routes!(broker::restore))
         .admin(routes!(broker::recover))

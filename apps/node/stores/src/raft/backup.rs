@@ -3,7 +3,7 @@
 use std::{
     fmt,
     fs::File,
-    io::{self, IsTerminal as _, Seek as _},
+    io::{self, IsTerminal as _, Seek as _, Write},
     path::Path,
 };
 
@@ -14,7 +14,9 @@ use aether_node_api::{
         kind::{Cluster, Kind},
     },
 };
-use aether_node_frame::terminal::{Common, Connected, Output, output, save_as};
+use aether_node_frame::terminal::{
+    Common, Connected, Destination, Output, is_stdout, output, save_as,
+};
 use aether_store::files::Readers;
 use anyhow::Context as _;
 use indicatif::HumanBytes;
@@ -63,8 +65,8 @@ pub(crate) fn verify<C: Contents>(common: &Common, path: &Path) -> anyhow::Resul
     summary?.print(common, "intact")
 }
 
-/// Saves a backup to a file, or to stdout for `-`. The backup is verified before it is written
-/// there. If the cluster has no quorum, the backup is read from `fallback`.
+/// Saves a backup to a file or a pipe, or to stdout for `-`. The backup is verified before it is
+/// written there. If the cluster has no quorum, the backup is read from `fallback`.
 pub(crate) async fn save<C: Contents>(
     common: &Common,
     node: &Connected,
@@ -72,30 +74,41 @@ pub(crate) async fn save<C: Contents>(
     path: &Path,
     fallback: BackupSource,
 ) -> anyhow::Result<()> {
-    let is_stdout = path == Path::new("-");
+    let is_dash = path == Path::new("-");
     anyhow::ensure!(
-        !is_stdout || !io::stdout().is_terminal(),
+        !is_dash || !io::stdout().is_terminal(),
         "refusing to write a binary backup to a terminal: redirect stdout, or give a file name"
     );
-    let folder = std::env::temp_dir();
-    let failed = || format!("can't write {}", if is_stdout { &folder } else { path }.display());
-    let fill = async |mut file: &File| {
+    let failed = |path: &Path| format!("can't write {}", path.display());
+    let fill = async |mut file: &File, place: &Path| {
         let cluster = Cluster { kind: C::KIND, name };
-        download(node, cluster, fallback, file).await?.with_context(failed)?;
+        download(node, cluster, fallback, file).await?.with_context(|| failed(place))?;
         file.rewind()?;
         Summary::<C>::of(file.try_clone()?).context("the backup is incomplete or corrupt")
     };
-    if is_stdout {
-        let mut temporary = tempfile::tempfile_in(&folder).with_context(failed)?;
-        let summary = fill(&temporary).await?;
+    let copy_to = async |out: &mut dyn Write| {
+        let folder = std::env::temp_dir();
+        let mut temporary = tempfile::tempfile_in(&folder).with_context(|| failed(&folder))?;
+        let summary = fill(&temporary, &folder).await?;
         temporary.rewind()?;
-        io::copy(&mut temporary, &mut io::stdout())?;
+        io::copy(&mut temporary, out).with_context(|| failed(path))?;
+        anyhow::Ok(summary)
+    };
+    let summary = if is_dash {
+        copy_to(&mut io::stdout()).await?
+    } else {
+        let mut new = save_as(path, Readers::Owner).with_context(|| failed(path))?;
+        let summary = match &mut new {
+            Destination::File(file) => fill(file.as_file(), path).await?,
+            stream => copy_to(stream).await?,
+        };
+        new.commit(true).with_context(|| failed(path))?;
+        summary
+    };
+    if is_dash || is_stdout(path) {
         output::note(&format!("saved: {}", summary.text()));
         return Ok(());
     }
-    let new = save_as(path, Readers::Owner).with_context(failed)?;
-    let summary = fill(new.as_file()).await?;
-    new.commit().with_context(failed)?;
     summary.print(common, "saved")
 }
 

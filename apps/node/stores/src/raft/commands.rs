@@ -249,6 +249,18 @@ pub(crate) async fn join(
     Ok(name)
 }
 
+/// Sets the number of voters, which was `before` if that is known.
+pub(crate) async fn set_voters(
+    node: &Connected,
+    cluster: Cluster<'_>,
+    before: Option<u8>,
+    voters: u8,
+) -> anyhow::Result<()> {
+    node.explain(node.client.set_voters(cluster, voters).await)?;
+    unchanged::note_if(before == Some(voters), &format!("the number is already {voters}"));
+    Ok(())
+}
+
 pub(crate) async fn move_leader(
     node: &Connected,
     cluster: Cluster<'_>,

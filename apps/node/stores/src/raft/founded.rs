@@ -85,14 +85,13 @@ impl<A: RaftApp> Resource for Founded<A> {
             let name = &self.name;
             let command = kind.command;
             let advice = match kind.id {
-                // A map's backup includes its number of replicas.
                 ReplicationKind::Shardmap => {
-                    format!("for three, move its keys to a new one from `{command} create`")
+                    format!("for three, run `{command} replicas {name} 3`")
                 }
-                _ => format!(
-                    "for three, stop the writers, save it with `{command} backup`, load that with \
-                     `{command} restore --replace`, and join the new ticket on the others"
-                ),
+                ReplicationKind::Store => {
+                    format!("for three, run `{command} voters 3 --store {name}` on its voter")
+                }
+                _ => format!("for three, run `{command} voters 3` on its voter"),
             };
             (status.membership.target == 1 && holders > 1).then(|| Notice::FewVoters {
                 says: format!(

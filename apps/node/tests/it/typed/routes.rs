@@ -107,7 +107,9 @@ async fn every_parameter_and_number_has_a_kind() {
 
     ok(&node, "space create s");
     assert_eq!(ask(&node, "get", "/v1/spaces/s?state=True").await.0, 200);
-    assert_eq!(ask(&node, "get", "/v1/spaces/s/maps/m?limit=0").await.0, 422);
+    ok(&node, "map put s m k 1");
+    let (status, page) = ask(&node, "get", "/v1/spaces/s/maps/m?limit=0").await;
+    assert!(status == 200 && page.contains(r#""k""#), "an empty page would end the list: {page}");
     ok(&node, "kv create --members 1");
     ok(&node, "queue create --members 1");
     for path in ["stores/default", "broker"] {

@@ -53,6 +53,17 @@ impl Raft {
         }
     }
 
+    /// Changes the target number of voters, if this replica leads and no other change is under
+    /// way. The voters stay the same, and learners are then promoted one at a time.
+    #[cfg(feature = "net")]
+    pub(crate) fn set_target(&mut self, now: aether_core::Time, target: u8) {
+        (self.now, self.is_dirty) = (now, true);
+        let membership = self.log.membership();
+        if self.contradicted_by.is_none() && membership.target != target {
+            self.change_to(Membership { target, ..Membership::clone(membership) });
+        }
+    }
+
     /// Takes the next step towards removing a member.
     fn remove(&mut self, id: ReplicaId) {
         let membership = Arc::clone(self.log.membership());

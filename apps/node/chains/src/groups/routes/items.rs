@@ -108,7 +108,7 @@ pub(super) async fn page(
     Path(group): Path<String>,
     Query(PageQuery { local, deadline_seconds, prefix, after, limit }): Query<PageQuery>,
 ) -> Result<Json<GroupPage>, Problem> {
-    let limit = params::page_limit(limit.unwrap_or(DEFAULT_ENTRIES), MAX_ENTRIES)?;
+    let limit = params::page_limit(limit.unwrap_or(DEFAULT_ENTRIES), MAX_ENTRIES);
     let page = read_state(&api, &group, local, deadline_seconds, move |_, view| {
         let is_after =
             |(name, _): &(String, Entry)| after.as_ref().is_none_or(|after| name > after);

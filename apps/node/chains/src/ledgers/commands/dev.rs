@@ -16,7 +16,7 @@ use aether_node_frame::{
 use serde_json::json;
 
 use crate::{
-    groups::DevFolder,
+    groups::{DevFolder, Groups},
     ledgers::{LedgersFeature, cli::Dev, wallet::Wallet},
 };
 
@@ -76,6 +76,25 @@ impl Chain {
         })
     }
 
+    /// Leaves the folder's ledger if it has another genesis, since two can't share the name. Its
+    /// data stays for a later join.
+    async fn set_aside_other(&self, groups: &Groups, genesis: &Genesis) -> anyhow::Result<()> {
+        let kept = groups.get(NAME).await.ok();
+        let Some(other) = kept.filter(|kept| kept.genesis() != Some(genesis)) else {
+            return Ok(());
+        };
+        let path = self.folder.path.display();
+        let Some(flags) = other.genesis().and_then(flags_of) else {
+            anyhow::bail!("{path} has another group named {NAME}: choose another folder");
+        };
+        groups.leave(&other.id().to_string(), true).await?;
+        output::note(&format!(
+            "warning: the ledger in {path} was started with {flags}, so this is another one; \
+             repeat those flags to return to it"
+        ));
+        Ok(())
+    }
+
     /// Founds or resumes the ledger, and prints usage instructions.
     pub async fn start(
         &self,
@@ -89,16 +108,7 @@ impl Chain {
         let accounts = keys.iter().map(|(_, key)| (address(key), self.coins)).collect();
         let genesis = genesis(node, accounts)?;
         let id = genesis.id()?;
-        if let Ok(kept) = groups.get(NAME).await
-            && kept.genesis() != Some(&genesis)
-        {
-            let flags = kept.genesis().and_then(flags_of);
-            anyhow::bail!(
-                "the ledger in {} was started with {}: repeat that, or choose another folder",
-                self.folder.path.display(),
-                flags.as_deref().unwrap_or("another command")
-            );
-        }
+        self.set_aside_other(groups, &genesis).await?;
         let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
         // Joining succeeds even if the ledger fails to open, so check for that with `member()`.
         // There is no other member to admit this one.

@@ -65,7 +65,7 @@ pub(super) async fn blocks(
     let mempool = mempool_of(&joined)?;
     let status = mempool.group().status().await.map_err(submit_problem)?;
     let newest = before.map_or(status.height, |before| before.saturating_sub(1).min(status.height));
-    let limit = params::page_limit(limit.unwrap_or(DEFAULT_BLOCKS), MAX_BLOCKS)?;
+    let limit = params::page_limit(limit.unwrap_or(DEFAULT_BLOCKS), MAX_BLOCKS);
     let after = newest.saturating_sub(limit).max(status.begins_after);
     let mut found = read_blocks(mempool, after, newest).await?;
     found.reverse();

@@ -27,7 +27,8 @@ const MAX_TERM: u64 = 10 * 366 * 86_400;
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct CreateQuery {
-    /// Lets nodes of release 0.1.0 join. Refused calls are then free until version 3 of the rules.
+    /// Lets nodes of release 585bb69 or earlier join. Refused calls are then free until version 3
+    /// of the rules.
     /// By default, this is so if the mesh has such a node.
     lenient: Option<bool>,
     /// 2, or 1 to let nodes of release 0.1.1 join. By default it is 1 if the mesh has such a node.

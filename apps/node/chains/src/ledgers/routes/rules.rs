@@ -21,7 +21,7 @@ use crate::{
 pub(super) struct VoteQuery {
     /// How long to wait for the validators: 10 by default.
     deadline_seconds: Option<f64>,
-    /// Vote even though the mesh has a node of release 0.1.0.
+    /// Vote even though the mesh has a node of release 585bb69 or earlier.
     force: Option<bool>,
 }
 

@@ -61,7 +61,7 @@ pub(super) async fn statement(
 ) -> Result<Json<LedgerStatement>, Problem> {
     let address = parse_address(&address)?;
     let joined = current(&api, &ledger).await?;
-    let limit = params::page_limit(limit.unwrap_or(50), 1000)?;
+    let limit = params::page_limit(limit.unwrap_or(50), 1000);
     let reading = tokens::statement(mempool_of(&joined)?.group(), address, before, limit);
     let page = timeout(INDEX_PATIENCE, reading).await.map_err(|_| {
         let detail = "this node is still indexing the ledger's old blocks: try again later";

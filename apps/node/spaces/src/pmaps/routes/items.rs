@@ -179,7 +179,7 @@ pub(super) async fn page(
     let wrong = |error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error);
     let from: Option<ScanCursor> = from.map(|from| from.parse().map_err(wrong)).transpose()?;
     let map = open_at::<Vec<u8>>(&api, &map, level, deadline_seconds).await?;
-    let limit = params::page_limit(limit.unwrap_or(DEFAULT_LIMIT), usize::MAX)?;
+    let limit = params::page_limit(limit.unwrap_or(DEFAULT_LIMIT), usize::MAX);
     let page = map.scan(from, limit).await.map_err(pmap_problem)?;
     Ok(Json(api_page(page)))
 }

@@ -1,7 +1,7 @@
 //! Export and import of space archives.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, IsTerminal as _, Read},
     path::Path,
     sync::{Arc, Mutex, PoisonError},
@@ -11,7 +11,9 @@ use aether_crdt::proto::archive::{ArchiveError, Contents, Decoder};
 use aether_node_api::{client::ClientError, spaces::SpaceImported};
 use aether_node_frame::{
     encryption::{Decrypt, Encrypt},
-    terminal::{Common, Connected, Output, Remote, output, save_as},
+    terminal::{
+        Common, Connected, Output, Remote, is_stdout, is_stream, is_taken, output, save_as,
+    },
 };
 use aether_store::files::Readers;
 use anyhow::{Context as _, anyhow, bail};
@@ -31,7 +33,7 @@ pub(super) async fn export(
     encrypt: &Encrypt,
 ) -> anyhow::Result<()> {
     // Reject a bad path before the export rather than after it.
-    if !force && fs::symlink_metadata(file).is_ok() {
+    if !force && is_taken(file) {
         bail!("{} already exists; choose another name, or pass --force", file.display());
     }
     let node = Connected::new(common, remote)?;
@@ -41,18 +43,20 @@ pub(super) async fn export(
     let partial = partial.with_context(|| format!("failed to create {}", file.display()))?;
     let mut partial = encrypt.wrap(partial)?;
     let mut bytes = node.explain(node.client.export_space(space).await)?;
-    let failed = || format!("failed to write {}; the partial file was deleted", file.display());
+    let outcome =
+        if is_stream(file) { "the archive is incomplete" } else { "the partial file was deleted" };
+    let failed = || format!("failed to write {}; {outcome}", file.display());
     let bar = spinner("exporting {bytes}, {bytes_per_sec}");
     let mut check = Check::default();
     while let Some(chunk) = bytes.next().await {
-        let chunk = chunk.context("export was interrupted; the partial file was deleted")?;
+        let chunk = chunk.with_context(|| format!("export was interrupted; {outcome}"))?;
         check.push(&chunk)?;
         partial.writer().write_all(&chunk).with_context(failed)?;
         bar.inc(chunk.len() as u64);
     }
     let contents = check.0.end()?;
     let partial = partial.finish().with_context(failed)?;
-    let committed = if force { partial.commit() } else { partial.commit_new() };
+    let committed = partial.commit(force);
     if committed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
         bail!("{} was created during the export; choose another name", file.display());
     }
@@ -83,7 +87,7 @@ async fn absent_attachment(node: &Connected, space: &str) -> Option<String> {
 
 fn print_summary(common: &Common, file: &Path, contents: &Contents) -> anyhow::Result<()> {
     let Contents { entries, evidence, bytes, .. } = *contents;
-    if common.output == Output::Json {
+    if common.output == Output::Json && !is_stdout(file) {
         let value = serde_json::json!({
             "file": file, "entries": entries, "evidence": evidence, "bytes": bytes,
         });

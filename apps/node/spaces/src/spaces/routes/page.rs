@@ -62,7 +62,7 @@ pub(super) async fn page(
     Query(query): Query<PageQuery>,
 ) -> Result<Json<MapPage>, Problem> {
     let map = open(&api.spaces, &space).await?.map(&map);
-    let limit = params::page_limit(query.limit.unwrap_or(DEFAULT_LIMIT), MAX_ENTRIES)?;
+    let limit = params::page_limit(query.limit.unwrap_or(DEFAULT_LIMIT), MAX_ENTRIES);
     blocking(move || read(&map, &query, limit)).await.map(Json)
 }
 

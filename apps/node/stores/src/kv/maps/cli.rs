@@ -122,6 +122,14 @@ pub enum KvMap {
         #[command(flatten)]
         wait: WaitArgs,
     },
+    /// Raise the number of nodes that hold each shard; the copies are made in the background
+    Replicas {
+        #[command(flatten)]
+        place: KvMapArgs,
+        /// 3 tolerate one failure, 5 tolerate two
+        #[arg(value_parser = typed::number::<u8>)]
+        replicas: u8,
+    },
     /// Split a shard in two, and wait for the split to finish
     Split {
         #[command(flatten)]
@@ -195,6 +203,7 @@ impl KvMap {
             | Self::Scan { place, .. }
             | Self::Drain { place, .. }
             | Self::Leave { place, .. }
+            | Self::Replicas { place, .. }
             | Self::Split { place, .. }
             | Self::Backup { place, .. }
             | Self::Restore { place, .. }

@@ -84,17 +84,22 @@ pub(crate) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
         KvMap::Leave { place, wait } => {
             drain(node, &place.map, node.explain(client.status().await)?.peer, wait.timeout).await
         }
-        KvMap::Split { place, shard, wait } => {
-            node.explain(client.split_shard(&place.map, shard).await)?;
-            let is_done = async |_: Option<&Replication>| {
-                let Shardmap { shards, error, .. } =
-                    node.explain(client.shardmap(&place.map).await)?;
-                Ok(error.is_none() && shards.iter().all(|new| new.splitting_from != Some(shard)))
-            };
-            commands::wait(node, Cluster::shardmap(&place.map), wait.timeout, is_done).await
+        KvMap::Replicas { place, replicas } => {
+            let before = unchanged::look(client.shardmap(&place.map)).await.map(|map| map.replicas);
+            commands::set_voters(node, Cluster::shardmap(&place.map), before, replicas).await
         }
+        KvMap::Split { place, shard, wait } => split(node, &place.map, shard, wait.timeout).await,
         KvMap::Forget(place) => node.explain(client.forget_shardmap(&place.map).await),
     }
+}
+
+async fn split(node: &Connected, map: &str, shard: usize, timeout: Duration) -> anyhow::Result<()> {
+    node.explain(node.client.split_shard(map, shard).await)?;
+    let is_done = async |_: Option<&Replication>| {
+        let Shardmap { shards, error, .. } = node.explain(node.client.shardmap(map).await)?;
+        Ok(error.is_none() && shards.iter().all(|new| new.splitting_from != Some(shard)))
+    };
+    commands::wait(node, Cluster::shardmap(map), timeout, is_done).await
 }
 
 async fn recover(

@@ -12,7 +12,7 @@ use aether_node_api::{
     errors::error_chain,
     kv::maps::{NewShardmap, Shardmap, ShardmapNode, ShardmapShard, Shardmaps},
     problem::Problem,
-    raft::KvTicket,
+    raft::{KvTicket, KvVoters},
 };
 use aether_node_frame::server::{Input, Routes, Tag, parse_peer};
 use axum::{
@@ -47,6 +47,7 @@ pub(crate) fn add_to(routes: Routes) -> Routes {
         .admin(routes!(ticket))
         .admin(routes!(drain))
         .admin(routes!(split))
+        .admin(routes!(set_voters))
         .admin(routes!(forget))
         .admin(routes!(recovery::backup))
         .admin(routes!(recovery::restore))
@@ -178,6 +179,23 @@ async fn drain(
     Path((name, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     api.maps.get(&name)?.drain(parse_peer(&peer)?).await.map_err(conflict)?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+/// Raises the number of nodes that hold each shard. The copies are made in the background.
+#[utoipa::path(put, path = "/v1/shardmaps/{map}/voters", params(("map" = String, Path)),
+    request_body = KvVoters,
+    responses(
+        (status = 202),
+        (status = 409, description = "Not a raise, or above 9.", body = Problem),
+        (status = 504, description = "Too few nodes are up.", body = Problem),
+    ))]
+async fn set_voters(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    Json(KvVoters { members }): Json<KvVoters>,
+) -> Result<StatusCode, Problem> {
+    api.maps.get(&name)?.set_replicas(members).await.map_err(conflict)?;
     Ok(StatusCode::ACCEPTED)
 }
 

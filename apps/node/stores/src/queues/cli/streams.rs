@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aether_node_frame::{
-    terminal::{lifetime, size_limit},
+    terminal::{lifetime, list_limit, size_limit},
     typed,
 };
 use clap::{Args, Subcommand};
@@ -30,7 +30,7 @@ pub enum StreamCommand {
         #[arg(value_parser = typed::number::<u64>)]
         from: u64,
         /// Maximum number of messages to list
-        #[arg(long, default_value_t = 100, value_parser = typed::count::<u32>)]
+        #[arg(long, default_value_t = 100, value_parser = list_limit::<u32>)]
         limit: u32,
     },
     /// Change a stream's limits, and remove the messages that exceed them

@@ -49,6 +49,10 @@ pub(super) async fn run(
         }
         BrokerCommand::Ticket => commands::print_ticket(common, node, cluster).await,
         BrokerCommand::Remove { peer } => node.explain(client.remove_broker_member(peer).await),
+        BrokerCommand::Voters { members } => {
+            let before = unchanged::look(client.broker()).await.map(|broker| broker.wanted_voters);
+            commands::set_voters(node, cluster, before, members).await
+        }
         BrokerCommand::MoveLeader { peer } => commands::move_leader(node, cluster, peer).await,
         BrokerCommand::ConfirmTime => commands::confirm_time(node).await,
         BrokerCommand::Leave { force } => node.explain(client.leave_broker(force).await),

@@ -5,7 +5,7 @@ use aether_node_api::{
     errors::error_chain,
     problem::Problem,
     queues::{Broker, DEFAULT_BROKER, NewBroker},
-    raft::{BackupFile, KvQuota, KvTicket},
+    raft::{BackupFile, KvQuota, KvTicket, KvVoters},
     replication::kind::Cluster,
 };
 use aether_node_frame::{
@@ -125,6 +125,16 @@ pub(super) async fn lead(
     Path(peer): Path<String>,
 ) -> Result<StatusCode, Problem> {
     api.brokers.move_leader(&name(&api)?, &peer).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Sets the number of voters, which learners then fill. Only the leader accepts this.
+#[utoipa::path(put, path = "/v1/broker/voters", request_body = KvVoters, responses((status = 204)))]
+pub(super) async fn set_voters(
+    State(api): State<Api>,
+    Json(KvVoters { members }): Json<KvVoters>,
+) -> Result<StatusCode, Problem> {
+    api.brokers.get(&name(&api)?)?.set_voters(members).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
