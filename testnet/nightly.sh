@@ -45,7 +45,8 @@
 #   systems   whether all compiles for macOS, Windows and WebAssembly, with the oldest Rust, and
 #             without libp2p; the tour, tests and 50 kills under Wine
 #   compat    programs written for an earlier release, built from the packed libraries and from a
-#             git URL; and its nodes in one mesh with today's    AETHER_OLD names its program
+#             git URL; the examples of its manual;
+#             and its nodes in one mesh with today's    AETHER_OLD names its program
 #   chaos     500 new seeds of settings and faults      AETHER_CHAOS_SEEDS
 #             and 200 of edges whose visitors follow DNS; and 200 of private spaces
 #   upgrade   five nodes go from the last release to today's under load, and one back

@@ -186,6 +186,7 @@ part_compat() {
     check packages testnet/compat/packages.sh
     check git testnet/compat/git.sh ${short:+--quick}
     check readme testnet/compat/readme.sh ${short:+--quick}
+    full manual testnet/compat/manual.sh
     full first testnet/compat/mixed.sh 7561603
     full 585bb69 testnet/compat/mixed.sh 585bb69
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
