@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the README's program with its dependencies as they are written, beside a folder `aether`.
-# It isn't run, since it would look for peers on the local network.
+# It isn't run, since it would look for peers on the local network. Without --quick it gets the
+# newest versions of its dependencies, as a reader's project does.
 #
 #   testnet/compat/readme.sh [--quick]     see prepare_project in common.sh
 # shellcheck source-path=SCRIPTDIR
@@ -19,5 +20,6 @@ sed -i '/^\[dependencies\]/d' Cargo.toml
 block toml README.md >>Cargo.toml
 block rust README.md >src/main.rs
 prepare_project "$@"
+[[ $* == --quick ]] || rm Cargo.lock
 cargo build
 echo "the README's program builds"
