@@ -126,7 +126,8 @@ impl Driver {
             own.epoch.checked_sub(1).and_then(|last| self.execution.elections().of(last));
         let now = self.clock.now();
         self.member.on_compared(now, &mut self.simplex, &own, electors, &self.comparison);
-        self.drain_member();
+        // A follower is remembered as soon as it may get a block.
+        self.note_companions();
     }
 
     /// Asks for blocks that only reports tell of. An idle group doesn't repeat its certificates for

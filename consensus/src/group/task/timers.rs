@@ -117,7 +117,6 @@ impl Driver {
     fn tend_standing(&mut self) {
         self.note_lag();
         self.compare();
-        self.note_companions();
         self.fetch_reported_blocks();
         self.refuse_while_stranded();
         self.trust_time(self.time());
