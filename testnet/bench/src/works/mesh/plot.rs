@@ -29,36 +29,38 @@ pub(crate) fn draw(rows: &[Row]) -> anyhow::Result<String> {
 }
 
 /// Returns each number of nodes with its figure.
-fn points(rows: &[Row], subject: &str, metric: &str) -> Vec<(u32, f64)> {
+fn points(rows: &[Row], subject: &str, metric: &str) -> Vec<(f64, f64)> {
     let point = |row: &Row| {
         let nodes = row.metric.strip_prefix(metric)?.strip_prefix('/')?.parse().ok()?;
         Some((nodes, row.value?))
     };
-    let mut points: Vec<(u32, f64)> =
+    let mut points: Vec<(f64, f64)> =
         rows.iter().filter(|row| row.subject == subject).filter_map(point).collect();
-    points.sort_by_key(|(nodes, _)| *nodes);
+    points.sort_by(|(one, _), (other, _)| one.total_cmp(other));
     points
 }
 
 fn draw_panel(
     area: &DrawingArea<SVGBackend<'_>, Shift>,
     title: &str,
-    lines: [Vec<(u32, f64)>; 2],
+    lines: [Vec<(f64, f64)>; 2],
 ) -> anyhow::Result<()> {
     let all = || lines.iter().flatten();
-    let most_nodes = all().map(|(nodes, _)| *nodes).max().unwrap_or(1);
+    let most_nodes = all().map(|(nodes, _)| *nodes).fold(1.0, f64::max);
     let highest = all().map(|(_, value)| *value).fold(1.0, f64::max);
     let mut chart = ChartBuilder::on(area)
         .caption(title, ("sans-serif", 19))
         .margin(14)
         .x_label_area_size(42)
         .y_label_area_size(44)
-        .build_cartesian_2d(0..most_nodes + most_nodes / 20, 0.0..highest * 1.35)?;
+        .build_cartesian_2d(0.0..most_nodes * 1.05, 0.0..highest * 1.35)?;
     chart
         .configure_mesh()
-        .max_light_lines(0)
+        .light_line_style(TRANSPARENT)
+        .max_light_lines(1)
         .x_labels(6)
         .y_labels(6)
+        .x_label_formatter(&|nodes| format!("{nodes:.0}"))
         .y_label_formatter(&|value| format!("{value:.0}"))
         .label_style(("sans-serif", 16))
         .x_desc("nodes in the mesh")
@@ -85,7 +87,7 @@ mod tests {
     fn each_figure_of_a_panel_is_a_point_in_the_order_of_size() {
         let row = |metric, value| Row::new("mesh", "aether", metric, "", Some(value));
         let rows = [row("private/60", 28.0), row("private/5", 18.0), row("threads/5", 9.0)];
-        assert_eq!(points(&rows, "aether", "private"), [(5, 18.0), (60, 28.0)]);
+        assert_eq!(points(&rows, "aether", "private"), [(5.0, 18.0), (60.0, 28.0)]);
         let svg = draw(&rows).unwrap();
         assert_eq!(svg.matches("<circle").count(), 2);
         assert!(svg.contains("Aether") && !svg.contains("Serf"));
