@@ -237,4 +237,14 @@ async fn data_is_written_straight_to_pipes_and_devices() {
         fs::write(home.join("got"), reader.join().unwrap()).unwrap();
         assert!(is_intact() && !pipe.is_file(), "{command}");
     }
+
+    ok(&node, "kv backup kept");
+    for name in ["-", "/dev/stdin"] {
+        let mut cat = Command::new("cat");
+        let mut cat = cat.arg(home.join("kept")).stdout(Stdio::piped()).spawn().unwrap();
+        let verified =
+            output(node.aether(&["kv", "verify", name]).stdin(cat.stdout.take().unwrap()));
+        assert!(verified.status.success() && cat.wait().unwrap().success(), "{verified:?}");
+    }
+    assert!(failure(&run(&node, "kv restore - --replace"), 1).contains("save it to a file"));
 }

@@ -252,6 +252,26 @@ async fn settings_are_compared_at_the_founding_and_afterwards() {
 
 #[tokio::test]
 #[cfg_attr(windows, ignore = "needs Unix: signals")]
+async fn an_only_member_may_be_its_own_seed_and_warns_when_its_map_spreads() {
+    let text = settings(&["a"]);
+    let a = start(None, "a", &text, None).await;
+    let own = a.client.status().await.unwrap().addresses[0].to_string();
+    let own = own.split("/p2p/").next().unwrap();
+    let Node { mut program, home, .. } = a;
+    program.signal("TERM");
+    program.ended().await;
+    let flags = ["--config", "all.toml", "--name", "a", "--listen", own, "--seed", own];
+    let a = Node::start_in(home, "cluster", &flags).await;
+    until("the node to be ready alone", || is_ready(&a)).await;
+    assert!(!stdout(&run(&a, "doctor")).contains("unreachable"));
+
+    let b = start(None, "b", &text, Some(&a)).await;
+    until_doctor_says(&b, "one copy of each shard").await;
+    assert!(!run(&b, "doctor").status.success());
+}
+
+#[tokio::test]
+#[cfg_attr(windows, ignore = "needs Unix: signals")]
 async fn a_wiped_only_member_joins_what_others_hold_or_says_that_it_has_not() {
     let text = small(&["a"]);
     let a = start(None, "a", &text, None).await;

@@ -24,6 +24,8 @@ pub enum Notice {
     Disagreement(String),
     /// A resource has fewer voters than it needs, or than the cluster's size suggests.
     FewVoters { says: String, advice: String },
+    /// A resource has spread its only copy over several nodes.
+    OneCopy { says: String, advice: String },
     /// The secret, or the one that the members' keys follow from, is a published sample.
     SampleSecret { is_current: bool },
     /// Spaces and sites would now be derived from another secret than when the node first ran.
@@ -84,7 +86,9 @@ impl Notice {
             Self::Edited { label, difference, .. } => {
                 format!("the {label} was founded with {difference}")
             }
-            Self::Disagreement(says) | Self::FewVoters { says, .. } => says.clone(),
+            Self::Disagreement(says)
+            | Self::FewVoters { says, .. }
+            | Self::OneCopy { says, .. } => says.clone(),
             Self::SampleSecret { is_current: true } => {
                 "cluster.secret is a published sample: anyone can act as a member".to_owned()
             }
@@ -127,7 +131,7 @@ impl Notice {
                 "settings don't change what is founded: set them back, or list a new name"
             }
             Self::Disagreement(_) => "give all nodes the same [cluster] settings, and restart them",
-            Self::FewVoters { advice, .. } => advice,
+            Self::FewVoters { advice, .. } | Self::OneCopy { advice, .. } => advice,
             Self::SampleSecret { is_current: true } => {
                 "set it to the output of `openssl rand -hex 16`; a new cluster then starts on \
                  empty data folders, and one with data keeps the sample as cluster.first_secret"

@@ -208,7 +208,7 @@ mod tests {
         let line = |id: &str, expires: Wall| format!("{id} admin {expires}\n");
         let later = wall_now() + std::time::Duration::from_secs(3600);
         for (id, expires) in [("old", Wall::from_secs(1)), ("one", later), ("two", later)] {
-            record(&path, &line(id, expires)).unwrap();
+            record(folder.path(), &line(id, expires)).unwrap();
         }
         assert_eq!(fs::read_to_string(path).unwrap(), line("one", later) + &line("two", later));
     }

@@ -35,7 +35,7 @@ pub struct Facts {
     pub name_server: NameServer,
     /// Whether the node bootstraps from DNS names.
     pub needs_dns: bool,
-    /// The seed addresses.
+    /// The seed addresses, without the node's own.
     pub seeds: Vec<Multiaddr>,
     /// The number of connected peers, and how many of them are relayed.
     pub peers: (usize, usize),
@@ -72,7 +72,7 @@ impl Facts {
             has_ip6: network.has_ip6,
             name_server: network.name_server,
             needs_dns: !config.dns.is_empty() || config.seeds.iter().any(is_name),
-            seeds: config.seeds.clone(),
+            seeds: other_seeds(&config.seeds, &network.addresses),
             peers: (connections.len(), relayed),
             members: members.len(),
             missing: node.missing().await?,
@@ -113,13 +113,19 @@ pub fn conclude(findings: Vec<Finding>) -> Diagnosis {
     Diagnosis { ok: !findings.iter().any(|finding| finding.hinders), findings }
 }
 
+/// Returns the seeds that aren't among a node's own addresses. Nodes may share one list.
+pub(super) fn other_seeds(seeds: &[Multiaddr], own: &[Multiaddr]) -> Vec<Multiaddr> {
+    let is_own = |seed: &Multiaddr| own.iter().any(|address| address.starts_with(seed));
+    seeds.iter().filter(|seed| !is_own(seed)).cloned().collect()
+}
+
 fn peers(facts: &Facts) -> Finding {
     let (peers, relayed) = facts.peers;
     let is_udp = |seed: &Multiaddr| seed.to_string().contains("/udp/");
     match (peers, facts.seeds.len()) {
         (0, 0) if !facts.needs_dns => info(
             "peers",
-            "no peers are connected, and no seed is configured",
+            "no peers are connected, and no seed names another node",
             Some("if this isn't the mesh's first node, pass another node's address with --seed"),
         ),
         (0, seeds) => problem(

@@ -159,7 +159,7 @@ pub enum Kv {
     },
     /// Verify a backup and summarize its contents; needs no running node
     Verify {
-        /// The backup
+        /// The backup; - is stdin
         file: PathBuf,
     },
     /// Create a store from a backup, and print its ticket

@@ -42,7 +42,7 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
             invite(common, node, &node.explain(client.create_store(&new.request()).await)?).await
         }
         Kv::Restore { file, replace, new } => {
-            let restore = KvRestore { store: new.request(), path: std::path::absolute(file)? };
+            let restore = KvRestore { store: new.request(), path: backup::path_for_node(&file)? };
             let store = node.explain(client.restore_store_over(&restore, replace).await)?;
             invite(common, node, &store).await
         }

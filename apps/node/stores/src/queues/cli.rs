@@ -219,7 +219,7 @@ pub enum BrokerCommand {
     },
     /// Verify a backup and summarize its contents; needs no running node
     Verify {
-        /// The backup
+        /// The backup; - is stdin
         file: PathBuf,
     },
     /// Create the broker from a backup, and print its ticket

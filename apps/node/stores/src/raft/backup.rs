@@ -4,7 +4,7 @@ use std::{
     fmt,
     fs::File,
     io::{self, IsTerminal as _, Seek as _, Write},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use aether_node_api::{
@@ -15,7 +15,7 @@ use aether_node_api::{
     },
 };
 use aether_node_frame::terminal::{
-    Common, Connected, Destination, Output, is_stdout, output, save_as,
+    Common, Connected, Destination, Output, is_stdout, is_stream, output, save_as,
 };
 use aether_store::files::Readers;
 use anyhow::Context as _;
@@ -57,9 +57,37 @@ impl<C: Contents> Summary<C> {
     }
 }
 
+fn is_piped(path: &Path) -> bool {
+    path == Path::new("-") && !path.exists() || is_stream(path)
+}
+
+/// Opens a backup. One from stdin or a pipe is copied first, since checking it takes seeks.
+fn open(path: &Path) -> io::Result<File> {
+    if !is_piped(path) {
+        return File::open(path);
+    }
+    let mut copy = tempfile::tempfile()?;
+    match path == Path::new("-") {
+        true => io::copy(&mut io::stdin(), &mut copy)?,
+        false => io::copy(&mut File::open(path)?, &mut copy)?,
+    };
+    copy.rewind()?;
+    Ok(copy)
+}
+
+/// Returns the path by which a node finds a backup to restore.
+pub(crate) fn path_for_node(path: &Path) -> anyhow::Result<PathBuf> {
+    anyhow::ensure!(
+        !is_piped(path),
+        "can't restore from {}, since the node reads the backup itself: save it to a file first",
+        path.display()
+    );
+    Ok(std::path::absolute(path)?)
+}
+
 /// Verifies a backup without a node, and prints its summary.
 pub(crate) fn verify<C: Contents>(common: &Common, path: &Path) -> anyhow::Result<()> {
-    let file = File::open(path).with_context(|| format!("can't read {}", path.display()))?;
+    let file = open(path).with_context(|| format!("can't read {}", path.display()))?;
     let summary =
         Summary::<C>::of(file).with_context(|| format!("invalid backup {}", path.display()));
     summary?.print(common, "intact")

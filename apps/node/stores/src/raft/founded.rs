@@ -84,21 +84,23 @@ impl<A: RaftApp> Resource for Founded<A> {
             let kind = A::KIND;
             let name = &self.name;
             let command = kind.command;
-            let advice = match kind.id {
-                ReplicationKind::Shardmap => {
-                    format!("for three, run `{command} replicas {name} 3`")
-                }
-                ReplicationKind::Store => {
-                    format!("for three, run `{command} voters 3 --store {name}` on its voter")
-                }
-                _ => format!("for three, run `{command} voters 3` on its voter"),
+            if status.membership.target > 1 || holders < 2 {
+                return None;
+            }
+            let found = format!("the {kind} {name} is on {holders} nodes, but was founded with");
+            if kind.id == ReplicationKind::Shardmap {
+                return Some(Notice::OneCopy {
+                    says: format!("{found} one copy of each shard: any lost disk loses keys"),
+                    advice: format!("for three, run `{command} replicas {name} 3`"),
+                });
+            }
+            let which = match kind.id {
+                ReplicationKind::Store => format!(" --store {name}"),
+                _ => String::new(),
             };
-            (status.membership.target == 1 && holders > 1).then(|| Notice::FewVoters {
-                says: format!(
-                    "the {kind} {name} is on {holders} nodes, but was founded with one voter: it \
-                     stops when that node does"
-                ),
-                advice,
+            Some(Notice::FewVoters {
+                says: format!("{found} one voter: it stops when that node does"),
+                advice: format!("for three, run `{command} voters 3{which}` on its voter"),
             })
         }
         .boxed()

@@ -1,18 +1,15 @@
 //! Files exported from a group: proofs and state snapshots.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::Write as _,
-    path::Path,
-};
+use std::{fs, io::Write as _, path::Path};
 
 use aether_consensus::proto::{ballots::Ballot, item::Item};
 use aether_mesh::{access::Wall, identity::peer_id};
 use aether_node_api::groups::GroupMotion;
-use aether_node_frame::terminal::{Common, Connected, Output, output};
+use aether_node_frame::terminal::{Common, Connected, Output, is_taken, output, save_as};
 use aether_registry::{Archive, Command, Expected};
+use aether_store::files::Readers;
 use aether_tables::exact_json;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use comfy_table::Cell;
 use serde_json::{Value, json};
 
@@ -75,10 +72,11 @@ pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
 
 pub(crate) fn write(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let write = || {
-        let mut file = OpenOptions::new().write(true).create_new(true).open(file)?;
-        file.write_all(bytes)?;
-        file.sync_all()
+        let mut new = save_as(file, Readers::Default)?;
+        new.write_all(bytes)?;
+        new.commit(false)
     };
+    ensure!(!is_taken(file), "{} already exists: choose another name", file.display());
     write().with_context(|| format!("can't write {}", file.display()))
 }
 

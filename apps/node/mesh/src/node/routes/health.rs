@@ -19,7 +19,7 @@ use futures::future::join_all;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use crate::node::Api;
+use crate::node::{Api, doctor::other_seeds};
 
 /// Time after which an unresponsive node counts as stuck.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -124,8 +124,8 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
         }
         // A peer that has not identified itself may be of another mesh, and about to be dropped.
         let has_peer = status.connections.iter().any(|peer| peer.member || !peer.agent.is_empty());
-        if !config.seeds.is_empty() && !has_peer && !serves_alone {
-            let seeds = config.seeds.len();
+        let seeds = other_seeds(&config.seeds, &status.addresses).len();
+        if seeds > 0 && !has_peer && !serves_alone {
             reasons.push(format!(
                 "not connected to any peer yet; trying {seeds} seeds (if they are gone for good, \
                  restart the node without them)"

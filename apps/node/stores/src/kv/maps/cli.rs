@@ -155,7 +155,7 @@ pub enum KvMap {
     },
     /// Verify a backup and summarize its contents; needs no running node
     Verify {
-        /// The backup
+        /// The backup; - is stdin
         file: PathBuf,
     },
     /// Create a map from a backup, and print its ticket

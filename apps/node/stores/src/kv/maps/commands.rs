@@ -37,9 +37,8 @@ pub(crate) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
             commands::invite(common, node, Cluster::shardmap(&new.name), None).await
         }
         KvMap::Restore { place: KvMapArgs { map, .. }, file, replace } => {
-            node.explain(
-                client.restore_shardmap(&map, &std::path::absolute(file)?, replace).await,
-            )?;
+            let path = backup::path_for_node(&file)?;
+            node.explain(client.restore_shardmap(&map, &path, replace).await)?;
             commands::invite(common, node, Cluster::shardmap(&map), None).await
         }
         KvMap::Recover { place, force, wait } => {

@@ -33,7 +33,7 @@ pub(super) async fn run(
             invite(common, node, &new).await
         }
         BrokerCommand::Restore { file, members, replace } => {
-            let path = std::path::absolute(file)?;
+            let path = backup::path_for_node(&file)?;
             let new = node.explain(client.restore_broker(&path, members, replace).await)?;
             invite(common, node, &new).await
         }

@@ -74,7 +74,7 @@ fn what_is_doubtful_is_refused_with_its_line_and_the_way_out() {
         ("key,value\nada,\"1,234\"\n", "line 2", "`--decimal comma` or `--decimal point`"),
         ("key,value\nada,36,5\n", "line 2", "needs quotes"),
         ("key,value\r\nada,36\r\nsmith\r\n", "line 3", "only 1 of 2 columns"),
-        ("key,value\nada,36\n\nsmith,\n", "line 4", "--text"),
+        ("key,value\nada,old\n\nsmith,\n", "line 4", "--text"),
         ("key,value\n,years\nada,36\n", "line 2", "missing key"),
         ("key,value\nada,36\nsmith,12\nada,37\n", "line 4", "a different value"),
         ("key,value\nada,\"36\nsmith,12\n", "line 2", "never closed"),
