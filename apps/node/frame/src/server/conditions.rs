@@ -65,7 +65,8 @@ pub fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<(), Probl
 pub async fn evaluate(request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let headers = request.headers().clone();
-    if !method.is_safe() && has_any(&headers) && !is_supported(request.uri().path()) {
+    let is_write = matches!(method, Method::POST | Method::PUT | Method::DELETE);
+    if is_write && has_any(&headers) && !is_supported(request.uri().path()) {
         let detail = "If-Match and If-None-Match are only supported for map keys and document \
                       texts, so nothing was changed: remove these headers; for a group entry, use \
                       the swap route";
