@@ -167,6 +167,14 @@ impl Store<'_> {
     /// Corrupts the leader, and restarts it next to a member that missed the last writes. If these
     /// two formed a majority, writes that only the third has would be lost.
     fn damage(&mut self, fault: Fault, is_killed: bool) -> Result<()> {
+        if fault == Fault::Journal && !is_killed {
+            // A stop moves the rows of a long journal into tables. The first stop leaves filler of
+            // the same length, and only after the second is the journal short enough to be kept.
+            for node in [0, 1, 2, 0, 1, 2] {
+                self.fleet.stop(node, "INT")?;
+                self.fleet.start(&[node])?;
+            }
+        }
         let victim = until(|| leader_at(self.fleet, 0))?;
         let [behind, intact] = [1, 2].map(|step| (victim + step) % 3);
         self.fleet.stop(behind, "INT")?;
