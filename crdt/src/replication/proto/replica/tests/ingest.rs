@@ -228,3 +228,46 @@ fn a_refused_feed_holds_up_no_other() {
     assert_eq!(then.len(), 64);
     assert!(then.iter().all(|(_, id)| id.feed == feed(2)), "the other goes on at once");
 }
+
+#[test]
+fn only_a_signed_entry_starts_the_wait_for_what_it_cites() {
+    use crate::log::proto::{
+        checkpoint::{Checkpoint, Cut, Page},
+        feed::Tip,
+    };
+    let mut node = Node::new();
+    node.connect(NOW, 1);
+    let mut chain = vec![entry(2, None, 1)];
+    for n in 1..=3 {
+        taken(&mut node, NOW, n, chain.last().unwrap());
+        chain.push(entry(2, chain.last(), n + 1));
+    }
+    let (missing, base) = (chain[3].header(), chain[2].header());
+    let tip = |header: &Header| Tip { number: header.number(), hash: header.hash() };
+    let cut = Cut::new(vec![tip(chain[0].header()), tip(base)], base.clone()).unwrap();
+    let checkpoint = Checkpoint {
+        generation: 1,
+        seen: [(feed(2), 3)].into(),
+        cuts: [(feed(2), Arc::new(cut))].into(),
+    };
+    let pages = Page::sign(genesis().space_id(), &key(200), &checkpoint).unwrap();
+    assert!(matches!(node.replica.on_page(NOW, pages[0].as_bytes().to_vec()), Ok(Some(true))));
+
+    let mut citing = draft(9);
+    citing.cite(missing.id(), missing.time()).unwrap();
+    let citing = sign(3, None, citing, WALL);
+    let signed = citing.header().encode();
+    let mut forged = signed.clone();
+    *forged.last_mut().unwrap() ^= 1;
+    // A wait lasts an hour. Only after it is the entry taken without what it cites.
+    for (hours, header, is_taken) in [(0, &forged, false), (2, &signed, false), (4, &signed, true)]
+    {
+        let now = NOW + seconds(hours * 3600);
+        node.handle(now, Input::Disconnected { peer: peer(1) });
+        node.sync(now);
+        node.connect(now, 1);
+        let payload = citing.payload().as_bytes().to_vec().into();
+        node.say(now, 1, &Message::Entry { n: 1, header: header.clone().into(), payload });
+        assert_eq!(node.holds(&citing), is_taken, "after {hours} hours");
+    }
+}
