@@ -32,11 +32,13 @@ pub(super) enum Subject {
 }
 
 /// What a node's log has said.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Log {
     /// The members that have joined. Serf counts itself.
     joined: usize,
     pub(super) removed: usize,
+    /// The line that told of the last removal.
+    pub(super) removal: Option<String>,
     /// The number of Serf's events, and when the last arrived.
     pub(super) events: usize,
     pub(super) event_at: Option<Instant>,
@@ -46,7 +48,10 @@ impl Log {
     fn read(&mut self, line: &str) {
         let says = |phrases: [&str; 2]| phrases.iter().any(|phrase| line.contains(phrase));
         self.joined += usize::from(says(["member joined", "EventMemberJoin"]));
-        self.removed += usize::from(says(["member left or failed", "EventMemberFailed"]));
+        if says(["member left or failed", "EventMemberFailed"]) {
+            self.removed += 1;
+            self.removal = Some(line.to_owned());
+        }
         if line.contains("Received event: user-event") {
             self.events += 1;
             self.event_at = Some(now());

@@ -224,8 +224,9 @@ impl Run {
     }
 
     async fn freeze(&mut self) -> Result<()> {
-        let removed: usize = self.nodes.all.iter().map(|node| node.log.borrow().removed).sum();
-        ensure!(removed == 0, "living nodes were removed {removed} times");
+        let removals: Vec<_> =
+            self.nodes.all.iter().filter_map(|node| node.log.borrow().removal.clone()).collect();
+        ensure!(removals.is_empty(), "living nodes were removed:\n{}", removals.join("\n"));
         let frozen = self.nodes.all.pop().context("there is no node")?;
         let process = Pid::from_raw(frozen.process()?.try_into()?).context("no process id")?;
         let start = now();
