@@ -242,7 +242,8 @@ fn only_a_signed_entry_starts_the_wait_for_what_it_cites() {
         taken(&mut node, NOW, n, chain.last().unwrap());
         chain.push(entry(2, chain.last(), n + 1));
     }
-    let (missing, base) = (chain[3].header(), chain[2].header());
+    let base = chain[2].header();
+    let missing = chain[3].header();
     let tip = |header: &Header| Tip { number: header.number(), hash: header.hash() };
     let cut = Cut::new(vec![tip(chain[0].header()), tip(base)], base.clone()).unwrap();
     let checkpoint = Checkpoint {
