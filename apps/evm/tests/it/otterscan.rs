@@ -21,13 +21,15 @@ fn number(value: &Value) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_accounts_transactions_are_found_by_page_and_by_nonce() {
     let member = Member::start("pages", 1, &config()).await.remove(0);
-    let mut blocks = Vec::new();
     for nonces in [0..1, 1..4, 4..5, 5..6] {
-        let last = keccak256(sign(0, pay(nonces.end - 1)));
         member.execute(nonces.map(|nonce| sign(0, pay(nonce))).collect()).await;
-        blocks.push(number(
-            &member.ask("eth_getTransactionReceipt", json!([last])).await["blockNumber"],
-        ));
+    }
+    // The block of each nonce. Transactions that are sent together may or may not share one.
+    let mut blocks = Vec::new();
+    for nonce in 0..6 {
+        let hash = keccak256(sign(0, pay(nonce)));
+        let receipt = member.ask("eth_getTransactionReceipt", json!([hash])).await;
+        blocks.push(number(&receipt["blockNumber"]));
     }
     let page = async |direction: &str, key, block: u64| {
         let method = format!("ots_searchTransactions{direction}");
@@ -40,7 +42,7 @@ async fn an_accounts_transactions_are_found_by_page_and_by_nonce() {
         assert_eq!(page("Before", payer_or_payee, 0).await, json!([[5, 4], true, false]));
     }
     assert_eq!(page("Before", 0, blocks[1]).await, json!([[0], false, true]));
-    assert_eq!(page("After", 0, blocks[1]).await, json!([[5, 4], true, false]));
+    assert_eq!(page("After", 0, blocks[3]).await, json!([[5, 4], true, false]));
     assert_eq!(page("After", 0, u64::MAX).await, json!([[], true, false]));
     assert_eq!(page("After", 1, 0).await, json!([[], true, true]));
 
@@ -51,7 +53,7 @@ async fn an_accounts_transactions_are_found_by_page_and_by_nonce() {
     }
     let details = member.ask("ots_getBlockDetails", json!([blocks[0]])).await;
     assert_eq!(details["totalFees"], json!(U256::from(21_000 * GWEI)));
-    let last = member.ask("ots_getBlockTransactions", json!([blocks[1], 0, 1])).await;
+    let last = member.ask("ots_getBlockTransactions", json!([blocks[3], 0, 1])).await;
     assert_eq!(each(&last["fullblock"]["transactions"], "nonce"), ["0x3"]);
 }
 

@@ -105,7 +105,7 @@ async fn one_node_is_a_group_and_does_all_that_groups_do() {
     let other = failure(&verify(&done(&node, &["ticket", "other"])), 1);
     assert!(other.contains("proof verification failed"), "{other}");
     let again = failure(&run(&node, &["prove", "shop", &place, "tea.proof"]), 1);
-    assert!(again.contains("can't write"), "{again}");
+    assert!(again.contains("tea.proof already exists"), "{again}");
     let table = done(&node, &["status", "shop"]);
     assert!(table.contains("voting validator") && table.contains("0 of 0 other"), "{table}");
 }
