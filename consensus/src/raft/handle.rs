@@ -414,6 +414,11 @@ impl<S> RaftGroup<S> {
         published.stopped.clone().map_or_else(|| Ok(published.status.clone()), Err)
     }
 
+    /// Whether this node founded, restored or recovered the group, and has used no ticket for it.
+    pub fn began_here(&self) -> bool {
+        self.opened.group.contacts.is_empty()
+    }
+
     /// Returns the time with which this member would stamp an entry, in milliseconds since 1970.
     /// That is this node's clock, unless it is more than five seconds from the median of the
     /// voters', or has [jumped](confirm_time). Use it for any time that goes into a command.

@@ -86,6 +86,15 @@ impl Directory {
         self.table()
     }
 
+    /// Whether the directory began on this node and got no table. None will come from elsewhere.
+    pub(super) async fn lacks_first_table(&self) -> bool {
+        let is_missing = |table: Arc<Table>| table.epoch == 0;
+        // After a crash, the table may be in the log and not yet in this node's copy.
+        self.group.began_here()
+            && self.table().is_ok_and(is_missing)
+            && self.current().await.is_ok_and(is_missing)
+    }
+
     /// Returns the group's members, as this node knows them.
     pub(super) fn members(&self) -> Result<BTreeSet<PeerId>, Error> {
         Ok(self.group.status()?.membership.members().map(|id| peer_id(&id.node)).collect())

@@ -1,7 +1,8 @@
 //! Sharded maps.
 
-use std::{collections::BTreeMap, num::NonZeroU64, pin::pin, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU64, pin::pin, task::Poll, time::Duration};
 
+use aether_consensus::raft::OpenError;
 use aether_kv::{
     Error, ShardedMap,
     rpc::{Compare, EventType, KeyValue, RangeRequest, RequestOp, TxnRequest},
@@ -10,7 +11,7 @@ use aether_kv::{
 use aether_mesh::{Node, Preset};
 use futures::{
     FutureExt as _, TryStreamExt as _,
-    future::{join_all, try_join_all},
+    future::{join_all, poll_fn, try_join_all},
 };
 
 use crate::support::{node, options, soon, text, until};
@@ -316,4 +317,45 @@ async fn a_value_may_take_longer_over_a_slow_link_than_a_call_may() {
     let other = ShardedMap::join(&node().await, &map.ticket().await.unwrap(), hasty).await.unwrap();
     settled(&other, 2, 1).await;
     assert!(other.get("key").await.unwrap().unwrap().value == value);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_creation_that_is_interrupted_at_any_step_leaves_a_map_that_works_or_is_refused() {
+    for steps in 1.. {
+        let node = node().await;
+        let mut creation = Box::pin(ShardedMap::create(&node, "test", layout(2, 1), options()));
+        let mut taken = 0;
+        let interrupted = poll_fn(|context| {
+            taken += 1;
+            if taken > steps {
+                Poll::Ready(false)
+            } else {
+                creation.poll_unpin(context).map(|_| true)
+            }
+        });
+        let is_complete = soon("the creation", interrupted).await;
+        drop(creation);
+
+        let reopened = async {
+            loop {
+                match ShardedMap::open(&node, "test", options()).await {
+                    Err(OpenError::Taken) => tokio::task::yield_now().await,
+                    opened => return opened,
+                }
+            }
+        };
+        let map = match soon("the map to close", reopened).await {
+            Ok(map) => map,
+            Err(OpenError::NotFound { .. }) => continue,
+            Err(error) => {
+                assert!(error.to_string().contains("interrupted"), "step {steps}: {error}");
+                ShardedMap::create(&node, "test", layout(2, 1), options()).await.unwrap()
+            }
+        };
+        let put = map.put("key", "value").await;
+        assert!(put.is_ok(), "step {steps}: {put:?}");
+        if is_complete {
+            break;
+        }
+    }
 }
