@@ -14,7 +14,11 @@ use anyhow::Result;
 use crate::process::tool;
 
 /// Prepares new namespaces, and executes its arguments in them.
+///
+/// faketime names its shared memory by process id, and fails if a killed node has left that name
+/// behind. All sandboxes use the same ids, so each needs its own `/dev/shm`.
 const SETUP: &str = r#"ip link set lo up &&
+    mount -t tmpfs tmpfs /dev/shm &&
     nft 'add table inet chaos; add chain inet chaos cuts { type filter hook input priority 0; }' &&
     exec "$@""#;
 /// A disk is this large, but takes only as much memory as is written to it.
