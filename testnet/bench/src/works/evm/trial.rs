@@ -10,6 +10,8 @@ use std::{
 use aether_evm::{Address, Bytes, Chain};
 use anyhow::Context as _;
 use futures::future::try_join_all;
+#[cfg(unix)]
+use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::{net::TcpListener, process::Command, task::JoinSet, time::sleep};
@@ -217,7 +219,14 @@ async fn anvil(phases: &[Phase]) -> anyhow::Result<Vec<f64>> {
         anyhow::ensure!(child.try_wait()?.is_none(), "anvil has exited");
         sleep(Duration::from_millis(50)).await;
     }
-    time_phases(&[address], phases).await
+    let seconds = time_phases(&[address], phases).await;
+    // npm's `anvil` is a script that passes this signal on. Killing it would leave anvil running.
+    #[cfg(unix)]
+    if let Some(process) = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+        kill_process(process, Signal::TERM)?;
+        child.wait().await?;
+    }
+    seconds
 }
 
 async fn lone_receipts(address: SocketAddr, senders: &mut Senders) -> anyhow::Result<f64> {
