@@ -22,9 +22,9 @@ fn missed(ours: [Option<f64>; 3], theirs: Option<f64>) -> Vec<&'static str> {
 
 #[test]
 fn a_floor_holds_at_itself_and_not_beyond() {
-    assert!(missed([0.625, 1.3, 1.76].map(Some), Some(1.0)).is_empty());
-    assert_eq!(missed([0.62, 1.3, 1.76].map(Some), Some(1.0)), [PUTS]);
-    assert_eq!(missed([0.625, 1.3, 1.77].map(Some), Some(1.0)), [LONE_PUT]);
+    assert!(missed([0.705, 1.55, 1.88].map(Some), Some(1.0)).is_empty());
+    assert_eq!(missed([0.70, 1.55, 1.88].map(Some), Some(1.0)), [PUTS]);
+    assert_eq!(missed([0.705, 1.55, 1.89].map(Some), Some(1.0)), [LONE_PUT]);
 }
 
 #[test]
