@@ -28,9 +28,9 @@ const HOST_PORTS: Range<u16> = 21_000..32_000;
 /// The one variable that nodes inherit.
 const LOG_FILTER: &str = "AETHER_LOG__FILTER";
 
-/// Returns the library that sets a process's clock, if it is installed.
-pub(crate) fn find_faketime() -> Option<String> {
-    tool("faketime", &["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).ok()
+/// Returns the library that sets a process's clock.
+pub(crate) fn faketime_library() -> Result<String> {
+    tool("faketime", &["-m", "-f", "+0", "printenv", "LD_PRELOAD"])
 }
 
 /// Finds a free TCP port. A UDP socket with its number keeps other seeds from choosing it too.

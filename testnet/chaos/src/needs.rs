@@ -2,9 +2,9 @@
 
 use std::{fmt, path::Path, process::Command};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 
-use crate::{machine::find_faketime, process::tool, sandbox};
+use crate::{process::tool, sandbox};
 
 /// The error of a run that this machine lacks a tool for.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(crate) const NAMESPACES: Need = Need {
 pub(crate) const CLOCKS: Need = Need {
     name: "chaos/clocks",
     reason: "wrong clocks need faketime",
-    is_met: || find_faketime().is_some(),
+    is_met: || Command::new("faketime").arg("--version").output().is_ok(),
 };
 pub(crate) const PEBBLE: Need = Need {
     name: "chaos/pebble",
@@ -56,12 +56,18 @@ impl Need {
         aether_checks::omit(self.name, self.reason);
     }
 
+    /// Returns whether the machine has this, and reports an omission if it hasn't.
+    pub(crate) fn check(self) -> bool {
+        let is_met = (self.is_met)();
+        if !is_met {
+            self.omit();
+        }
+        is_met
+    }
+
     /// Fails with [`MissingTool`] if the machine lacks this.
     pub(crate) fn require(self) -> Result<()> {
-        if !(self.is_met)() {
-            self.omit();
-            bail!(MissingTool(self.reason));
-        }
+        ensure!(self.check(), MissingTool(self.reason));
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{
     clients::Clients,
     clock::{self, PATIENCE, now},
-    machine::{Machine, find_faketime},
+    machine::{Machine, faketime_library},
     needs,
     proto::{
         dice::Dice,
@@ -89,15 +89,12 @@ impl Run {
         if sandbox.is_none() && (needs_sandbox || plan.setting.narrow.is_some()) {
             needs::NAMESPACES.omit();
         }
-        let faketime = has(|fault| matches!(fault, Fault::Clock(_))).then(find_faketime);
-        if faketime == Some(None) {
-            needs::CLOCKS.omit();
-        }
+        let sets_clocks = has(|fault| matches!(fault, Fault::Clock(_))) && needs::CLOCKS.check();
         Ok(Self {
             workload,
             programs,
             sandbox,
-            faketime: faketime.flatten(),
+            faketime: sets_clocks.then(faketime_library).transpose()?,
             dice: Dice::new(!plan.seed),
             machines: Vec::new(),
             clients: Clients::new(workload),

@@ -13,7 +13,7 @@ use crate::{
         resolver,
     },
     http::{status_of, text},
-    machine::{contains, find_faketime},
+    machine::{contains, faketime_library},
     proto::edges::pages::{NOBODY, Request},
 };
 
@@ -78,7 +78,7 @@ fn add_edge(fleet: &mut Fleet, site: &str) -> Result<()> {
 
 fn restart_victim(fleet: &mut Fleet, seconds_ahead: i64) -> Result<()> {
     fleet.stop(VICTIM, "TERM")?;
-    fleet[VICTIM].faketime = find_faketime();
+    fleet[VICTIM].faketime = Some(faketime_library()?);
     fleet[VICTIM].set_clock(seconds_ahead)?;
     fleet.start(&[VICTIM])?;
     until(|| fleet[VICTIM].must("cdn status"))?;

@@ -22,7 +22,7 @@ use clap::{Args, builder::FalseyValueParser, value_parser};
 
 use self::{load::Load, members::Members, queues::Queues, registers::Registers};
 use super::{fleet::Fleet, lock};
-use crate::{clock::real, machine::find_faketime, proto::dice::Dice};
+use crate::{clock::real, machine::faketime_library, proto::dice::Dice};
 
 /// The largest number of members: three voters and a learner.
 const MEMBERS: usize = 4;
@@ -81,7 +81,7 @@ impl Options {
         let listener = if subject == Subject::Broker { "nats.listen" } else { "kv.etcd" };
         let all = fleet.add(MEMBERS.min(self.nodes.into()), Some(listener))?;
         for machine in fleet.machines.iter_mut().filter(|_| self.clock_jumps) {
-            machine.faketime = find_faketime();
+            machine.faketime = Some(faketime_library()?);
             machine.set_clock(0)?;
         }
         fleet.start(&all)?;
