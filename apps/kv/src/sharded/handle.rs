@@ -127,16 +127,16 @@ impl ShardedMap {
     /// Opens a map that this node created or joined earlier.
     ///
     /// # Errors
-    /// The map is not found on this node, is already open, or storage fails. Or its creation was
-    /// interrupted, which [`create`](Self::create) completes.
+    /// The map is not found on this node, is already open, or storage fails. Or its creation or
+    /// restore was interrupted: [`create`](Self::create) or [`restore`](Self::restore) it again.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let name = Self::NAMESPACE.group(name)?;
         let group = Self::open_directory(node, Opening::Reopen(&name), options).await?;
         let map = Self::start(node, group, options).await?;
         if map.0.router.directory.lacks_first_table().await {
             map.shutdown().await;
-            let reason = "incomplete map: its creation was interrupted, and it has no keys; \
-                          forget it and create it again";
+            let reason = "incomplete map: its creation or restore was interrupted, and it has no \
+                          keys; forget the map, and then create or restore it again";
             return Err(OpenError::Invalid { reason });
         }
         Ok(map)

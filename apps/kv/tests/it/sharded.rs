@@ -346,7 +346,7 @@ async fn a_creation_that_is_interrupted_at_any_step_leaves_a_map_that_works_or_i
         };
         let map = match soon("the map to close", reopened).await {
             Ok(map) => map,
-            Err(OpenError::NotFound { .. }) => continue,
+            Err(OpenError::NotFound { .. }) if !is_complete => continue,
             Err(error) => {
                 assert!(error.to_string().contains("interrupted"), "step {steps}: {error}");
                 ShardedMap::create(&node, "test", layout(2, 1), options()).await.unwrap()
