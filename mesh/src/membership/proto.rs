@@ -18,11 +18,12 @@
 //!    refutation has arrived by the end of the suspicion timeout. Every `probe_interval` one
 //!    suspect is probed again, in addition to the regular probe.
 //! 4. **Death.** A member is removed once it has failed our own probe, and has been suspected for
-//!    `suspicion` probe intervals. That timeout is up to three times as long with more members, and
-//!    is scaled by our worst local health during the suspicion. A tombstone with the member's last
-//!    (incarnation, revision) keeps old gossip from reviving it. Whoever sends that card, or is
-//!    that member, is sent a suspicion, so that the member refutes it if it is alive. An unknown
-//!    sender is also sent a suspicion, and replies with its card.
+//!    `suspicion` probe intervals. That timeout is up to three times as long with more members, or
+//!    while a newcomer waits for its first roster, and is scaled by our worst local health during
+//!    the suspicion. A tombstone with the member's last (incarnation, revision) keeps old gossip
+//!    from reviving it. Whoever sends that card, or is that member, is sent a suspicion, so that
+//!    the member refutes it if it is alive. An unknown sender is also sent a suspicion, and replies
+//!    with its card.
 //! 5. **Local health** (Lifeguard): our timeouts grow, up to ninefold, when a timer fires late or a
 //!    probe fails while nothing at all is received. A successful probe shortens them. After a late
 //!    timer, acks may be waiting unread, so each pending probe gets one extension: as long as the
@@ -43,6 +44,10 @@
 //!     off itself. If a peer that has kept its own turns out to be a member that the node has given
 //!     up, or to list one, the node withdraws its suspicions and tombstones. Otherwise each laptop
 //!     that comes back would make all members refute, to all members.
+//! 11. **Slow is not lost.** A refutation or an overdue ack shows how late a living member can be,
+//!     whether that member, this node or the path between them is overloaded. Twice that delay is
+//!     added to the suspicion timeout, up to six times `suspicion` probe intervals. This margin
+//!     shrinks by a second every eight seconds.
 //!
 //! Cost: a node sends about one ping and one ack per `probe_interval`, regardless of the number of
 //! members, plus one ping while it has suspects. Each node receives each update about three times.
@@ -79,7 +84,7 @@ pub use self::{
 use self::{
     exchange::Comparisons,
     isolation::Isolation,
-    probing::{IndirectProbe, Probe},
+    probing::{IndirectProbe, MAX_ACK_DELAY, Probe},
     suspicion::Tombstone,
     updates::Updates,
 };
@@ -104,6 +109,8 @@ pub struct Roster {
     round: Vec<PublicKey>,
     urgent: VecDeque<PublicKey>,
     probes: BTreeMap<u64, Probe>,
+    /// When the recent pings were sent whose acks are overdue.
+    overdue: BTreeMap<u64, Time>,
     /// Pings sent on behalf of other members, by our sequence number.
     indirect: BTreeMap<u64, IndirectProbe>,
     updates: Updates,
@@ -114,6 +121,8 @@ pub struct Roster {
     next_probe: Time,
     /// Lifeguard's local health multiplier, 0 to 8.
     local_health: u32,
+    /// The time at which the margin of rule 11 will have shrunk to nothing.
+    margin_end: Time,
     isolation: Isolation,
     /// Time of the last message from any peer.
     last_received: Time,
@@ -151,6 +160,7 @@ impl Roster {
             round: Vec::new(),
             urgent: VecDeque::new(),
             probes: BTreeMap::new(),
+            overdue: BTreeMap::new(),
             indirect: BTreeMap::new(),
             updates: Updates::default(),
             replies: Vec::new(),
@@ -158,6 +168,7 @@ impl Roster {
             next_number,
             next_probe: Time::ZERO,
             local_health: 0,
+            margin_end: Time::ZERO,
             isolation: Isolation::default(),
             last_received: Time::ZERO,
             now: Time::ZERO,
@@ -320,6 +331,7 @@ impl Roster {
 
     fn on_timeout(&mut self) {
         self.indirect.retain(|_, probe| probe.until > self.now);
+        self.overdue.retain(|_, sent| self.now < *sent + MAX_ACK_DELAY);
         self.expire_probes();
         self.remove_dead();
         if self.now >= self.next_probe {

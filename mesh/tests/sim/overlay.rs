@@ -133,6 +133,26 @@ fn a_mesh_that_loses_most_nodes_removes_each_once() {
     }
 }
 
+/// Nodes that join overload their seed more and more, until it answers only after 20 seconds. The
+/// usual suspicion timeout is 4 to 12.
+#[test]
+fn an_overloaded_seed_is_not_removed_and_removes_nobody() {
+    const JOINING: usize = 10;
+    for (seed, nodes) in [12, 20, 30, 50].into_iter().cycle().take(8).enumerate() {
+        let mut network = formed(nodes, JOINING, Network::new(nodes, seed as u64));
+        network.run_for(SECOND * 10);
+        for host in nodes - JOINING..nodes {
+            network.machines[0].backlog += SECOND * 2;
+            network.start(host);
+            network.run_for(SECOND * 5);
+        }
+        network.run_for(SECOND * 40);
+        network.machines[0].backlog = Duration::ZERO;
+        heal(&mut network).expect("the mesh becomes one");
+        assert_eq!(network.removed, [], "seed {seed}, {nodes} nodes");
+    }
+}
+
 #[test]
 fn the_participants_in_each_subject_are_connected() {
     const NODES: usize = 50;

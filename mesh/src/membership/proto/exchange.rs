@@ -47,7 +47,7 @@ pub struct Exchange {
     /// A request for cards: the sums of the sender's buckets, four bytes each.
     #[n(3)]
     pub(super) buckets: Option<ByteVec>,
-    /// Set if the answer to a request lacks cards that didn't fit.
+    /// Set in the answer to a request: whether it lacks cards that didn't fit.
     #[n(4)]
     pub(super) is_partial: Option<bool>,
     /// Set while the sender has lost many of its neighbours.
@@ -90,6 +90,8 @@ pub(super) struct Comparisons {
     asked: Option<(PublicKey, Time)>,
     /// The peer from which this node is fetching its first roster, which others know already.
     pub(super) first_source: Option<PublicKey>,
+    /// Whether this node has asked for its first roster, and no peer has yet sent or confirmed one.
+    pub(super) awaits_roster: bool,
     pub(super) changed: Time,
     /// The number of cards and lists that were news.
     pub(super) learned: u64,
@@ -132,10 +134,14 @@ impl Roster {
         }
         self.mark_alive(from, has_card);
         let is_comparing = exchange.digest.is_some() || exchange.buckets.is_some();
-        if !is_comparing && exchange.is_partial.is_none() {
+        let is_partial = exchange.is_partial == Some(true);
+        if !is_comparing && !is_partial {
             self.comparisons.first_source.take_if(|source| *source == from);
         }
-        if exchange.is_partial.is_some()
+        if exchange.is_partial == Some(false) {
+            self.comparisons.awaits_roster = false;
+        }
+        if is_partial
             && self.comparisons.learned > learned
             && self.comparisons.asked.is_some_and(|(asked, _)| asked == from)
         {
@@ -172,11 +178,13 @@ impl Roster {
 
     fn on_digest(&mut self, from: PublicKey, theirs: u64) {
         let is_equal = self.digest().is_none_or(|ours| ours == theirs);
-        let Comparisons { differing, new, asked, changed, .. } = &mut self.comparisons;
+        let Comparisons { differing, new, asked, changed, awaits_roster, .. } =
+            &mut self.comparisons;
         let is_new = new.remove(&from) || !self.connected.contains(&from);
         let is_overdue = asked.is_none_or(|(_, at)| self.now >= at + MAX_DELAY);
         if is_equal {
             differing.remove(&from);
+            *awaits_roster = false;
         } else if (is_new || is_overdue || self.now >= *changed + SETTLING)
             && differing.len() < self.config.max_members
         {
@@ -211,6 +219,7 @@ impl Roster {
         self.comparisons.differing.remove(&peer);
         if self.comparisons.asked.replace((peer, self.now)).is_none() {
             self.comparisons.first_source = Some(peer);
+            self.comparisons.awaits_roster = true;
         }
         let count = (self.members.len() + 1).div_ceil(CARDS_PER_BUCKET).min(MAX_BUCKETS);
         let buckets = Some(bytes_of(&self.buckets(count)).into());
@@ -243,11 +252,9 @@ impl Roster {
         });
         let cards = wanted.iter().filter_map(|peer| self.card_of(peer));
         let updates: Vec<Update> = cards.map(|(card, _)| Update::Card(card.clone())).collect();
-        let is_partial = (updates.len() < all).then_some(true);
+        let is_partial = Some(updates.len() < all);
         let tags = self.tag_lists(wanted.into_iter());
-        if !updates.is_empty() {
-            self.send_exchange(to, Exchange { updates, tags, is_partial, ..Exchange::default() });
-        }
+        self.send_exchange(to, Exchange { updates, tags, is_partial, ..Exchange::default() });
     }
 
     /// Returns the card of this node or of a member, and the tags that it names, if they are here.

@@ -57,6 +57,11 @@ impl Roster {
             // timer fired late.
             self.next_probe = self.next_probe.max(self.now);
         }
+        // A member that has restarted was suspected rightly.
+        let same_run = self.members.get(&peer).filter(|known| known.card.life == card.life);
+        if let Some(since) = same_run.and_then(Member::suspected_since) {
+            self.on_late_answer(since);
+        }
         let known = self.members.remove(&peer);
         if known.is_none() && self.members.len() >= self.config.max_members {
             return;

@@ -10,6 +10,8 @@ use super::{Member, Message, Roster, Update};
 
 /// One in this many pings to a member that can't compare digests carries a card.
 const PINGS_PER_CARD: u64 = 4;
+/// For so long after a ping, its ack is still recognized.
+pub(super) const MAX_ACK_DELAY: Duration = Duration::from_secs(60);
 
 /// An outstanding ping.
 #[derive(Debug)]
@@ -137,6 +139,7 @@ impl Roster {
             .collect();
         for number in late {
             let Some(mut probe) = self.probes.remove(&number) else { continue };
+            self.overdue.insert(number, probe.sent);
             let last_seen = self.members.get(&probe.target).map(|member| member.last_seen);
             if last_seen.is_none_or(|last_seen| last_seen > probe.sent) {
                 continue;
@@ -178,6 +181,9 @@ impl Roster {
             let ack = Message::Ack { number: indirect.number, updates: Vec::new() };
             self.send(indirect.requester, ack);
             return;
+        }
+        if let Some(sent) = self.overdue.remove(&number) {
+            self.on_late_answer(sent);
         }
         let Some(probe) = self.probes.remove(&number) else { return };
         let now = self.now;

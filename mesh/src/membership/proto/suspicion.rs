@@ -1,6 +1,6 @@
 //! Suspicion, refutation and removal of failed members.
 //!
-//! Rules 3 and 4 of the [roster](super).
+//! Rules 3, 4 and 11 of the [roster](super).
 
 use std::{mem, time::Duration};
 
@@ -14,6 +14,8 @@ use super::{
 /// The most by which the number of members multiplies the suspicion timeout. News is passed on at
 /// once, so a refutation takes little longer among thousands than among fifty.
 const MAX_SCALE: u32 = 3;
+/// A margin of one second is gone after this many seconds.
+const MARGIN_DECAY: u32 = 8;
 
 /// What remains of a removed member.
 #[derive(Debug)]
@@ -48,8 +50,24 @@ impl Roster {
     }
 
     fn suspicion_timeout(&self) -> Duration {
-        let scale = (self.members.len() + 1).ilog2().div_ceil(2).clamp(1, MAX_SCALE);
-        self.scaled(self.config.probe_interval * self.config.suspicion * scale)
+        // A newcomer may be one of hundreds that its seed has yet to answer.
+        let scale = match self.comparisons.awaits_roster {
+            true => MAX_SCALE,
+            false => (self.members.len() + 1).ilog2().div_ceil(2).clamp(1, MAX_SCALE),
+        };
+        let usual = self.min_suspicion_timeout() * scale;
+        let margin = self.margin_end.since(self.now) / MARGIN_DECAY;
+        self.scaled(usual).max(usual + margin)
+    }
+
+    fn min_suspicion_timeout(&self) -> Duration {
+        self.config.probe_interval * self.config.suspicion
+    }
+
+    /// Learns from a sign of life that has been awaited since `since`.
+    pub(super) fn on_late_answer(&mut self, since: Time) {
+        let delay = self.now.since(since).min(self.min_suspicion_timeout() * MAX_SCALE);
+        self.margin_end = self.margin_end.max(self.now + 2 * delay * MARGIN_DECAY);
     }
 
     /// Removes the suspects whose time is up, and probes those that only others have suspected.
@@ -57,7 +75,7 @@ impl Roster {
         let timeout = self.suspicion_timeout();
         let mut gone = Vec::new();
         for (peer, member) in &mut self.members {
-            let Some(since) = member.suspect_since.or(member.reported) else { continue };
+            let Some(since) = member.suspected_since() else { continue };
             // Our local health recovers as soon as we reach some peers again after a partition.
             // That must not shorten the timeout for the peers that we haven't reached yet.
             member.suspicion_timeout = member.suspicion_timeout.max(timeout);

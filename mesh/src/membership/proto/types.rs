@@ -123,6 +123,11 @@ impl Member {
         self.suspect_since.is_some() || self.reported.is_some()
     }
 
+    /// Returns when the suspicion began, if there is one.
+    pub(super) fn suspected_since(&self) -> Option<Time> {
+        self.suspect_since.or(self.reported)
+    }
+
     /// Records a sign of life.
     pub(super) const fn hear(&mut self, now: Time) {
         self.last_seen = now;

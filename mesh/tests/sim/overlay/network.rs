@@ -77,6 +77,8 @@ pub(crate) struct Machine {
     pub(crate) side: u8,
     pub(crate) is_behind_nat: bool,
     pub(crate) is_frozen: bool,
+    /// How long a frame waits there until it is read, as on a machine that is overloaded.
+    pub(crate) backlog: Duration,
     id: Option<Id>,
     runs: u64,
     /// The address book, the latest last.
@@ -425,7 +427,8 @@ impl Network {
             self.schedule(host, TIMEOUT * 4, Event::Closed { peer, connection });
         } else {
             let from = self.node(host).id;
-            self.schedule(at, self.latency, Event::Frame { from, connection, frame });
+            let after = self.latency + self.machines[at].backlog;
+            self.schedule(at, after, Event::Frame { from, connection, frame });
         }
     }
 

@@ -143,6 +143,23 @@ fn a_newcomer_does_not_pass_on_its_first_roster() {
 }
 
 #[test]
+fn a_newcomer_is_patient_with_its_seed_until_it_has_a_roster() {
+    for is_answered in [false, true] {
+        let mut pair = Pair::connect([roster(1, []), roster(2, [])]);
+        pair.deliver(0);
+        if is_answered {
+            pair.pass(1);
+        }
+        let Pair { rosters: [_, roster], now, .. } = pair;
+        let mut newcomer = Fixture { roster, now, ..Fixture::new(Config::default()) };
+        newcomer.pass_ms(60_000);
+        assert_eq!(newcomer.knows(1), !is_answered);
+        newcomer.pass_ms(60_000);
+        assert!(!newcomer.knows(1));
+    }
+}
+
+#[test]
 fn a_ping_that_is_lost_with_its_connection_causes_no_suspicion() {
     let mut fixture = Fixture::new(Config::default());
     fixture.roster = roster(1, [2, 3]);

@@ -246,6 +246,51 @@ fn the_silent_are_noticed_without_a_hint_within_two_rounds() {
     assert!(!fixture.knows(9) || fixture.suspects(9));
 }
 
+/// Returns the whole seconds for which the member 50 of a [large] mesh stays after a report of its
+/// failure.
+fn seconds_to_remove(mut fixture: Fixture) -> u64 {
+    fixture.answering.remove(&peer(50));
+    fixture.says(2, hello([suspect(50, 1)]));
+    let start = fixture.now;
+    while fixture.knows(50) {
+        fixture.pass_ms(100);
+        assert!(fixture.now.since(start) < Duration::from_secs(100));
+    }
+    fixture.now.since(start).as_secs()
+}
+
+#[test]
+fn a_late_refutation_lengthens_the_timeout_for_a_while_and_a_restart_does_not() {
+    let after = |card: Card, pause_ms| {
+        let mut fixture = large();
+        fixture.says(2, hello([suspect(40, 1)]));
+        fixture.pass_ms(5000);
+        fixture.says(2, hello([Update::Card(card)]));
+        fixture.pass_ms(pause_ms);
+        seconds_to_remove(fixture)
+    };
+    let restarted = Card::sign(&key(40), &mesh(), INCARNATION + 1, 1, false, profile(40));
+    let usual = seconds_to_remove(large());
+    assert_eq!(after(card(40, 2), 0), usual + 10);
+    assert_eq!(after(card(40, 2), 40_000), usual + 5);
+    assert_eq!(after(card(40, 2), 80_000), usual);
+    assert_eq!(after(restarted, 0), usual);
+}
+
+#[test]
+fn a_late_ack_lengthens_the_timeout_up_to_a_limit() {
+    for (delay, margin) in [(3, 6), (50, 24), (70, 0)] {
+        let mut fixture = large();
+        fixture.answering.remove(&peer(40));
+        fixture.roster.on_unreachable(fixture.now, peer(40));
+        fixture.pass_ms(0);
+        let number = fixture.roster.next_number;
+        fixture.pass_ms(delay * 1000);
+        fixture.says(40, Message::Ack { number, updates: Vec::new() });
+        assert_eq!(seconds_to_remove(fixture), seconds_to_remove(large()) + margin, "{delay} s");
+    }
+}
+
 fn with_dead() -> Fixture {
     let mut fixture = Fixture::with_members(Config::default(), 2..6);
     fixture.answering.remove(&peer(5));
