@@ -184,7 +184,7 @@ fn history(run: Run) -> Outcome {
 fn no_remaining_members_edit_is_lost() {
     Runner::new(env!("CARGO_PKG_NAME"), "no_remaining_members_edit_is_lost")
         .seeds_up_to(40)
-        .regressions(&[185, 1464, 2595])
+        .regressions(&[185, 1464, 2595, 1_799_422_249_633_826])
         .sometimes(&["copied", "left for good", "several removed", "added field"])
         .run(history);
 }

@@ -8,7 +8,7 @@ use aether_crdt::proto::{
         body::Settings,
         change::{copy::Assembler, derived, detached},
         content::TextUnit,
-        draft::Draft,
+        draft::{Draft, MergeError},
         edit::EditError,
         op::write_op,
         state::{Config, Document, LogReader, Output},
@@ -163,12 +163,17 @@ impl Device {
 
     /// Merges the drafts and stores all edits.
     pub(super) fn finish_edits(&mut self) {
+        let may_write = self.may_write();
         let Some(Editor { state, log, typed, drafts, .. }) = &mut self.editor else { return };
         for (mut draft, letter) in drafts.drain(..) {
             let Ok(()) =
                 log.revive(self.now, self.replica.base_mut(), state, draft.base().to_vec());
-            assert_eq!(state.merge(self.now, &mut draft), Some(Ok(true)));
-            typed.push(letter);
+            match state.merge(self.now, &mut draft) {
+                Some(Ok(true)) => typed.push(letter),
+                // The base may need a copy of a revoked change, which only writers can store.
+                Some(Err(MergeError::Base)) if !may_write => {}
+                merged => panic!("failed to merge the draft with {letter}: {merged:?}"),
+            }
         }
         self.save();
     }
