@@ -8,6 +8,7 @@ mod archives;
 mod attachments;
 #[cfg(feature = "net")]
 mod authors;
+#[cfg(feature = "net")]
 mod checkpoints;
 mod chunks;
 #[cfg(feature = "net")]
