@@ -152,10 +152,11 @@ pub enum ConcernKind {
     /// Two voters can't reach each other.
     Cut,
     /// An archive is still fetching old blocks that only this node has.
-    LastCopy,
+    LastCopy = 14,
     /// A concern of a later release.
+    // Serde wants it last, and programs that cast it want the number that it was released with.
     #[serde(other)]
-    Unknown,
+    Unknown = 13,
 }
 
 impl ReplicaCondition {
