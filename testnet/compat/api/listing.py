@@ -70,6 +70,7 @@ class Listing(Signatures):
                 yield from self.parts(path, item, shape, ids)
             case "enum":
                 yield from self.parts(path, item, "one of", inner["variants"])
+                yield from self.discriminants(path, self.items(inner["variants"]))
             case "trait":
                 yield from self.trait(path, inner)
         yield head
@@ -82,6 +83,17 @@ class Listing(Signatures):
         names = [part["name"] for part in self.items(ids) if is_usable(part)]
         if "non_exhaustive" not in item["attrs"] and len(names) == len(ids):
             yield f"{path}: is exactly {shape} ({', '.join(sorted(names))})"
+
+    def discriminants(self, path: str, variants: list[Json]) -> Iterator[str]:
+        """Lists what `as` makes of each variant, if none of them has fields."""
+        if any(item["inner"]["variant"]["kind"] != "plain" for item in variants):
+            return
+        number = -1
+        for item in variants:
+            explicit = item["inner"]["variant"]["discriminant"]
+            number = int(explicit["value"]) if explicit else number + 1
+            if is_usable(item):
+                yield f"{path}::{item['name']}: casts to {number}"
 
     def trait(self, path: str, trait: Json) -> Iterator[str]:
         yield from self.members(path, trait["items"])

@@ -21,6 +21,7 @@ pub mod api {
     pub enum Role { Reader }
     pub trait Source { fn read(&self); }
     #[non_exhaustive] pub struct Open { pub name: u8 }
+    #[non_exhaustive] pub enum Kind { Other }
 }
 RUST
 
@@ -42,7 +43,7 @@ move() {
 }
 
 crate released outer <items.rs
-move moved 's/#\[non_exhaustive\]\(.*\) }/\1, #[doc(hidden)] pub _non_exhaustive: () }/'
+move moved 's/#\[non_exhaustive\]\( pub struct.*\) }/\1, #[doc(hidden)] pub _non_exhaustive: () }/'
 listing released outer >released.txt
 
 # is_reported SED-SCRIPT: whether an edit takes a line from the listing.
@@ -56,12 +57,14 @@ is_reported() {
 listing moved outer >moved.txt
 [[ -z $(lost_lines released.txt moved.txt) ]] || fail "the listing reports items that have moved"
 ! is_reported 's/name: u8/&, pub more: u8/; s/fn read(&self);/& fn more(\&self) {}/
-    s/Client(u8)/Client(u16, u8)/; s/pub fn status/pub fn more() {} pub const fn status/' ||
+    s/Client(u8)/Client(u16, u8)/; s/pub fn status/pub fn more() {} pub const fn status/
+    s/Other/New = 1, Other = 0/' ||
     fail "the listing reports compatible changes"
 for edit in '/fn status/d' '/derive/d' 's/peers: u8/&, pub more: u8/' 's/peers: u8/&, more: u8/' \
     's/Reader/&, Writer/' 's/Client(u8)/Client(*const u8)/' 's/name: u8/name: u16/' \
     's/fn read(&self);/& fn more(\&self);/' 's/status(&self/&, _: u8/' 's/trait Source/&: Send/' \
-    's/pub enum/#[non_exhaustive] &/' 's/pub fn status/pub(crate) fn status/'; do
+    's/pub enum Role/#[non_exhaustive] &/' 's/pub fn status/pub(crate) fn status/' \
+    's/Other/New, &/'; do
     is_reported "$edit" || fail "the listing misses this edit: $edit"
 done
 echo "the listing follows items into other crates"
