@@ -101,6 +101,7 @@ impl<S: Scheme> Simplex<S> {
             _ => {
                 self.nullify();
                 self.rebroadcast();
+                self.tally_own_votes();
                 self.fetch();
                 self.fetch_final_from_non_signer();
             }

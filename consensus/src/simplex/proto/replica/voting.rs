@@ -95,6 +95,14 @@ impl<S: Scheme> Simplex<S> {
         }
     }
 
+    /// Forms the certificates that a restart has lost. If this validator is a quorum by itself, no
+    /// other vote will arrive to do that.
+    pub(super) fn tally_own_votes(&mut self) {
+        if self.is_voting() {
+            self.own_votes().iter().for_each(|vote| self.tally(vote));
+        }
+    }
+
     pub(super) fn on_evidence(&mut self, from: Peer, evidence: Evidence) {
         let is_news =
             evidence.epoch() == self.config.epoch && !self.offenders.contains(&evidence.offender());

@@ -132,6 +132,22 @@ fn a_restarted_validator_stands_by_the_blocks_that_it_has_voted_for() {
 }
 
 #[test]
+fn a_lone_validator_leaves_a_view_whichever_votes_it_has_logged_without_their_certificates() {
+    let notarize = Choice::Notarize(*block(1, b"item").hash());
+    for choices in [&[notarize][..], &[Choice::Nullify], &[notarize, Choice::Nullify]] {
+        let vote = |choice: &Choice| Record::Vote(Vote { epoch: 0, view: 1, choice: *choice });
+        let log = LogState::replay(0, &choices.iter().map(vote).collect::<Vec<_>>());
+        let validators = Validators::unchecked(vec![Validator { key: key(0), stake: 1 }]).unwrap();
+        let config = Config { validators, ..config() };
+        let simplex = Simplex::new(config, Mock(key(0)), log, (begin(), None), [7; 16]);
+        let mut script = Script { simplex, now: Time::ZERO };
+        script.give(Input::Work(true));
+        (0..3).for_each(|_| drop(script.wait(Pacing::default().least)));
+        assert_eq!(script.simplex.view(), 2, "after {choices:?}");
+    }
+}
+
+#[test]
 fn a_nullified_view_doubles_the_timeout_only_if_it_took_half_of_it() {
     let least = Pacing::default().least;
     for (quarters, timeout) in [(0, least), (1, least), (2, 2 * least), (4, 2 * least)] {
