@@ -25,6 +25,7 @@ trap 'exit 130' INT TERM
 export HOME=$scratch AETHER_DATA=$scratch/data AETHER_PASSWORD=dev
 
 fail() {
+    tail -n 30 "$scratch/log" >&2
     echo "after a kill at $at: $*" >&2
     exit 1
 }
@@ -87,7 +88,7 @@ kill_at_each() {
             reached=$step
         fi
         end KILL
-        start || fail "it doesn't start: $(cat "$scratch/log")"
+        start || fail "it doesn't start"
         look
         end INT
     done
@@ -98,7 +99,7 @@ kill_at_each() {
 
 at="no step"
 touch "$scratch/paid"
-start || fail "$(cat "$scratch/log")"
+start || fail "it doesn't start"
 ledger send dev bob 1 --from alice >>"$scratch/paid"
 end INT
 kills=0
@@ -110,7 +111,7 @@ kill_at_each fdatasync "$AETHER_DATA"/store/engine/0.jnl
 
 # Another node, which executes all of that anew, comes to the same state.
 at="all"
-start || fail "$(cat "$scratch/log")"
+start || fail "it doesn't start"
 ticket=$(timeout 60 "$built/aether" group ticket dev)
 other() { AETHER_DATA=$scratch/other timeout 60 "$built/aether" "$@"; }
 (AETHER_DATA=$scratch/other exec "$built/aether" run --preset local --mesh dev --api 127.0.0.1:0 \
@@ -119,7 +120,7 @@ follower=$!
 disown "$follower"
 trap 'kill -9 "$follower" "$node" 2>/dev/null; rm -rf "$scratch"' EXIT
 until [[ -s $scratch/other/api.json ]]; do
-    kill -0 "$follower" 2>/dev/null || fail "a node that follows doesn't start: $(cat "$scratch/log")"
+    kill -0 "$follower" 2>/dev/null || fail "a node that follows doesn't start"
     sleep 0.02
 done
 other group join --follow "$ticket" 2>/dev/null >&2
