@@ -283,3 +283,34 @@ fn all_restart_at_once_and_go_on_without_anybody_elses_votes() {
         world.finish()
     });
 }
+
+/// Nobody else's vote reminds such a validator of its own, so its log must suffice after any step.
+#[test]
+fn a_lone_validator_goes_on_wherever_it_is_killed() {
+    let runner = runner("a_lone_validator_goes_on_wherever_it_is_killed").seeds_up_to(24);
+    runner.sometimes(&["a view was nullified"]).run(|mut run| {
+        let followers = run.draw.below(2);
+        let quiet = Limits { schedules: Vec::new(), ..limits(1 + followers) };
+        let scenario = Scenario::draw(&mut run.draw, &quiet);
+        let cluster = Cluster::new(1, followers);
+        let mut world = World::new(run, scenario, cluster.clone());
+        watch(&mut world, &cluster);
+        let node = NodeId(0);
+        let view = |world: &World<Cluster>| Some(world.node(node)?.honest()?.simplex.view());
+        for number in 1_000_000..1_000_020 {
+            let (before, deadline) = (view(&world), world.now() + Duration::from_secs(60));
+            world.command(node, number);
+            while view(&world) == before {
+                assert!(world.now() < deadline, "the validator stays in the view {before:?}");
+                world.run_for(Duration::from_millis(1));
+            }
+            let delay = world.draw().duration(Duration::ZERO..=Duration::from_millis(10));
+            world.run_for(delay);
+            world.fault(Fault::Crash(node));
+            world.fault(Fault::Start { node, wiped: false });
+        }
+        submit(&mut world);
+        world.eventually("all have all", HOUR, |world| has_converged(world, &cluster));
+        world.finish()
+    });
+}
