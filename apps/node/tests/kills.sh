@@ -20,7 +20,7 @@ unset AETHER_BUILT
 
 scratch=$(mktemp -d)
 node=
-trap '[[ -z $node ]] || kill -9 "$node" 2>/dev/null; rm -rf "$scratch"' EXIT
+trap '[[ -z $node ]] || end KILL; rm -rf "$scratch"' EXIT
 trap 'exit 130' INT TERM
 export HOME=$scratch AETHER_DATA=$scratch/data AETHER_PASSWORD=dev
 
