@@ -19,8 +19,8 @@ rounds=(
     sizes/aether-mesh:5 chaos/edges:4 evm/blocks:2 store/outage:2 kills/steps:3 chaos/private:4
     store/{shards,drill,cluster}:4 kills/disks:4 sizes/aether-node:12 'sizes/*:4' 'values/*:3'
     'spaces/*:4' seeds/years:4 model/states:5 jobs/{seeds,liars}:3 evm/{genesis,calls}:3
-    web/{histories,rolling,hosts}:3 tour/{discovery,5}:8 networks/hosts:5 'mutants/*:8'
-    model/ignored:25 manual/pages:25 api/released:30
+    web/{histories,rolling,hosts}:3 tour/{discovery,5}:8 networks/hosts:5 systems/pure:5
+    'mutants/*:8' model/ignored:25 manual/pages:25 api/released:30
 )
 
 part_seeds() {
