@@ -298,7 +298,8 @@ fn a_lone_validator_goes_on_wherever_it_is_killed() {
         let node = NodeId(0);
         let view = |world: &World<Cluster>| Some(world.node(node)?.honest()?.simplex.view());
         for number in 1_000_000..1_000_020 {
-            let (before, deadline) = (view(&world), world.now() + Duration::from_secs(60));
+            let before = view(&world);
+            let deadline = world.now() + Duration::from_secs(60);
             world.command(node, number);
             while view(&world) == before {
                 assert!(world.now() < deadline, "the validator stays in the view {before:?}");
