@@ -8,3 +8,5 @@ pub(crate) mod cbor;
 pub(crate) mod clock;
 #[cfg(feature = "net")]
 pub(crate) mod handle;
+#[cfg(feature = "net")]
+pub(crate) mod handshake;

@@ -3,11 +3,12 @@
 use std::{net::SocketAddr, num::NonZeroU64, path::PathBuf, time::Duration};
 
 use aether_core::Genesis;
-use libp2p::Multiaddr;
+use libp2p::{Multiaddr, PeerId};
 
 use crate::{
     access, blobs,
     common::proto::budget,
+    gate::Secret,
     membership::proto as roster,
     overlay::proto as planner,
     pubsub::proto::{inbox, outbox},
@@ -202,8 +203,19 @@ pub type AccessConfig = access::Config;
 pub struct Config {
     /// The node's network environment.
     pub preset: Preset,
-    /// The mesh to join.
+    /// The mesh to join. If it is the default one, and no name was chosen, the node takes the mesh
+    /// that its data folder was last in.
     pub genesis: Genesis,
+    /// Whether anybody who knows the mesh's name may join it. By default, a mesh with an explicit
+    /// name is open, and one without a name or with a secret is [private](crate::private_mesh).
+    pub open: Option<bool>,
+    /// The file of a private mesh's secret, which is created if it is missing. By default it is the
+    /// account's: `aether.secret` in `$XDG_DATA_HOME`, `~/.local/share` or `%LOCALAPPDATA%`.
+    pub secret_file: Option<PathBuf>,
+    /// A cluster's founders. A data folder of a release without secrets admits them by their keys,
+    /// and closes its mesh once they all have proved the secret.
+    #[doc(hidden)]
+    pub founders: Vec<PeerId>,
     /// The data folder, for the identity, address book and counters. Without it nothing persists,
     /// and each start creates a new identity unless a key is supplied.
     pub data: Option<PathBuf>,
@@ -253,6 +265,10 @@ pub struct Config {
     pub blobs: BlobsConfig,
     /// Timing of the access protocol in a closed mesh.
     pub access: AccessConfig,
+    /// Whether the mesh's name was chosen explicitly.
+    pub(crate) is_named: bool,
+    /// The secret, if it isn't to come from a file.
+    pub(crate) secret: Option<Secret>,
     /// Supported link protocol versions, newest first.
     pub(crate) link_versions: Vec<u32>,
     /// Whether TCP is unencrypted.
@@ -261,9 +277,9 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the preset's defaults, for the open mesh named `aether`.
+    /// Returns the preset's defaults, for this account's private mesh.
     pub fn new(preset: Preset) -> Self {
-        let genesis = default_genesis();
+        let genesis = Genesis::open(DEFAULT_MESH).expect("the default mesh name is valid");
         let listen: &[&str] = match preset {
             Preset::Local => &["/ip4/127.0.0.1/udp/0/quic-v1", "/ip4/127.0.0.1/tcp/0"],
             Preset::Lan => &["/ip4/0.0.0.0/udp/0/quic-v1", "/ip4/0.0.0.0/tcp/0"],
@@ -283,6 +299,9 @@ impl Config {
         Self {
             preset,
             genesis,
+            open: None,
+            secret_file: None,
+            founders: Vec::new(),
             data: None,
             listen,
             external: Vec::new(),
@@ -306,6 +325,8 @@ impl Config {
             services: ServicesConfig::default(),
             blobs: BlobsConfig::default(),
             access: AccessConfig::default(),
+            is_named: false,
+            secret: None,
             link_versions: vec![1],
             #[cfg(feature = "bench")]
             is_plain: false,
@@ -375,10 +396,8 @@ impl Config {
     }
 }
 
-/// Returns the genesis used when no mesh is configured.
-pub(crate) fn default_genesis() -> Genesis {
-    Genesis::open("aether").expect("the default mesh name is valid")
-}
+/// The name of the mesh when none is configured.
+pub(crate) const DEFAULT_MESH: &str = "aether";
 
 #[cfg(test)]
 mod tests {

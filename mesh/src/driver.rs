@@ -3,7 +3,10 @@
 //! Features send [`Command`]s and define the events that they receive. The network driver knows
 //! every feature, and no feature imports it.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use aether_core::{MeshId, PublicKey, SecretKey};
 use bytes::Bytes;
@@ -79,6 +82,12 @@ pub(crate) enum Command {
     Dial {
         addresses: Vec<Multiaddr>,
     },
+    /// Replaces the outsiders to stay connected to.
+    Wanted(Wanted),
+    /// Reports that the gate has new terms, and the members that came with the secret.
+    Terms {
+        members: Vec<Multiaddr>,
+    },
     /// Blocks a peer. Replies false if the block list is full.
     Block {
         peer: PeerId,
@@ -108,6 +117,15 @@ pub(crate) enum Command {
     Shutdown {
         reply: oneshot::Sender<()>,
     },
+}
+
+/// The outsiders that a node needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Wanted {
+    /// Those to stay connected to, for each open subject.
+    pub(crate) peers: BTreeMap<overlay::proto::Subject, BTreeSet<PeerId>>,
+    /// The addresses of all participants in those subjects.
+    pub(crate) addresses: Vec<(PeerId, Multiaddr)>,
 }
 
 /// A change of the roster.

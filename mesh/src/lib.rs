@@ -39,6 +39,7 @@
 //! - [`NetworkStatus`], [`MetricsRegistry`] and [`traces`]: monitoring.
 //! - [`identity`]: key files.
 //! - [`memory`]: limits on the memory used for requests and responses.
+//! - [`private_mesh`]: the default mesh, which is one owner's machines.
 //! - [`access`]: closed meshes, where only members connect.
 //! - [`proto`]: the protocols as pure state machines, and their wire formats.
 //!
@@ -49,8 +50,8 @@
 //! take part in a topic.
 //!
 //! Limitations: only a few megabytes of recent messages are stored, so a node that was offline for
-//! long doesn't receive what it missed. Anyone who knows the name of an open mesh can join it
-//! (unlike a [closed](access) one).
+//! long doesn't receive what it missed. A mesh with an explicit name is open: anyone who knows the
+//! name can join it, unlike a [private](private_mesh) or a [closed](access) one.
 //!
 //! # Source layout
 //!
@@ -61,6 +62,7 @@
 //! |---|---|
 //! | `common` | clocks, per-peer budgets, and other parts that every feature uses |
 //! | `identity` | key files and peer ids |
+//! | `gate` | private meshes: telling members from outsiders by a proof of the secret |
 //! | `memory` | the process's memory limit, and the budget for requests |
 //! | `metrics` | the metrics registry |
 //! | `requests` | counts and durations of requests, by a bounded label |
@@ -69,6 +71,7 @@
 //! | `discovery` | address sources, NAT detection and relay selection |
 //! | `streams` | named byte streams, and frames on them |
 //! | `driver` | the commands that features send to the network |
+//! | `contacts` | the outsiders with which something is shared, and their addresses |
 //! | `access` | closed meshes: admission, renewal and revocation |
 //! | `blobs` | storing, finding, fetching and serving content |
 //! | `services` | offering, discovering and calling services |
@@ -76,6 +79,7 @@
 //! | `link` | direct frames between neighbours |
 //! | `pubsub` | topics: sealing, ordering and repairing messages |
 //! | `config` | presets and settings |
+//! | `private_mesh` | the secret's files, the folder's record of its mesh, and lines for joining |
 //! | `net` | transports, the swarm, and routing its events to the features |
 //! | `node` | the node handle, startup and shutdown |
 //! | `proto` | re-exports of all pure protocols |
@@ -96,9 +100,13 @@ pub mod traces;
 #[cfg(feature = "net")]
 mod config;
 #[cfg(feature = "net")]
+mod contacts;
+#[cfg(feature = "net")]
 mod discovery;
 #[cfg(feature = "net")]
 mod driver;
+#[cfg(feature = "net")]
+mod gate;
 #[cfg(feature = "net")]
 pub mod identity;
 #[cfg(feature = "net")]
@@ -110,10 +118,15 @@ mod net;
 #[cfg(feature = "net")]
 mod node;
 #[cfg(feature = "net")]
+pub mod private_mesh;
+#[cfg(feature = "net")]
 mod requests;
 #[cfg(feature = "net")]
 mod streams;
 
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub use self::contacts::Share;
 #[cfg(feature = "bench")]
 #[doc(hidden)]
 pub use self::net::transport::simulated::simulated_gossip;
@@ -136,7 +149,7 @@ pub use self::{
         CircuitLimits, Connection, Direction, Missing, NetworkStatus, WrongClock,
         transport::tcp_congestion_control,
     },
-    node::{AccessError, BlockError, Builder, Node, Running, SpawnError},
+    node::{AccessError, BlockError, Builder, Joined, Node, Running, SpawnError},
     pubsub::{
         Arrival, Arrivals, Event, Hop, MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, Message,
         PublishError, PullError, Receipt, Subscription, Topic, TopicError, TopicStatus, Unsent,

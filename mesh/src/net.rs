@@ -3,6 +3,7 @@
 pub(crate) mod behaviour;
 mod channels;
 mod gossipsub;
+mod members_only;
 mod pings;
 mod relay_server;
 mod task;

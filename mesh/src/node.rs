@@ -3,7 +3,9 @@
 mod builder;
 mod closed_mesh;
 mod credentials;
+mod join;
 mod listen;
+mod private_mesh;
 mod shutdown;
 mod start;
 mod storage;
@@ -19,10 +21,12 @@ use tokio::sync::{broadcast, mpsc};
 pub use self::{
     builder::{Builder, SpawnError},
     closed_mesh::AccessError,
+    join::Joined,
     shutdown::Running,
 };
 use self::{
     closed_mesh::AccessHandle,
+    private_mesh::PrivateMesh,
     shutdown::{Shutdown, ShutdownGuard, SubsystemGuard},
 };
 use crate::{
@@ -32,8 +36,10 @@ use crate::{
         handle::{Closed, KeepAlive, request},
     },
     config::{Config, Preset},
+    contacts::Contacts,
     discovery::relays::Reservation,
     driver::{Command, DriverContext},
+    gate::Gate,
     identity::{peer_id, public_key},
     membership::{self, Member, MemberEvent, MemberEvents},
     metrics::MetricsRegistry,
@@ -41,7 +47,7 @@ use crate::{
     overlay::Interests,
     pubsub::{self, LargeMessages, MAX_TOPIC_NAME, OWN_TOPICS, Topic, TopicError},
     services::{self, Announced, Client, ServeError, Service, ServiceHandle},
-    streams::{self, AcceptError, Incoming, OpenError, Stream, Traffic},
+    streams::{self, AcceptError, Audience, Incoming, OpenError, Stream, Traffic},
 };
 
 /// A member of a mesh.
@@ -84,6 +90,10 @@ struct Inner {
     member_events: broadcast::Receiver<MemberEvent>,
     /// The handle to access control, in a closed mesh.
     access: Option<AccessHandle>,
+    /// Set only in a private mesh.
+    private: Option<PrivateMesh>,
+    gate: Gate,
+    contacts: Contacts,
     clock: Clock,
     reception: crate::net::transport::Reception,
     unopened: Vec<(Multiaddr, String)>,
@@ -97,8 +107,8 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Starts a node with the preset's settings and an ephemeral identity, in the open mesh named
-    /// `aether`.
+    /// Starts a node with the preset's settings and an ephemeral identity, in this account's
+    /// [private mesh](crate::private_mesh).
     pub async fn spawn(preset: Preset) -> Result<Self, SpawnError> {
         Self::builder(preset).spawn().await
     }
@@ -160,54 +170,85 @@ impl Node {
         request(&self.inner.topics, |reply| pubsub::Request::Names { reply }).await
     }
 
-    /// Accepts streams that peers open with this protocol name, until the returned listener is
+    /// Accepts streams that members open with this protocol name, until the returned listener is
     /// dropped. The application defines what is sent on them.
     ///
     /// Each peer may have 128 streams open to this node, and 64 streams can wait to be accepted.
     /// Any more are closed immediately and counted in the metrics.
     pub async fn accept_streams(&self, name: &str) -> Result<Incoming, AcceptError> {
+        self.accept(name, Audience::Members).await
+    }
+
+    async fn accept(&self, name: &str, audience: Audience) -> Result<Incoming, AcceptError> {
         let protocol = streams::protocol(&self.mesh(), name)
             .ok_or_else(|| AcceptError::Name { name: name.to_owned() })?;
-        let incoming = streams::accept(&self.inner.network, protocol, name).await?;
+        let incoming = streams::accept(&self.inner.network, protocol, name, audience).await?;
         Ok(Incoming::new(incoming, self.keep_alive()))
     }
 
     /// Like [`accept_streams`](Self::accept_streams), but waits up to three seconds for the name to
     /// become free: a subsystem whose last handle was just dropped may still be stopping.
     pub async fn accept_streams_when_free(&self, name: &str) -> Result<Incoming, AcceptError> {
+        self.accept_when_free(name, Audience::Members).await
+    }
+
+    /// Like [`accept_streams_when_free`](Self::accept_streams_when_free), but also from the
+    /// outsiders of a private mesh. That is anybody, so the caller must check each peer's right.
+    /// The name isn't announced to outsiders.
+    #[doc(hidden)]
+    pub async fn accept_shared_streams(&self, name: &str) -> Result<Incoming, AcceptError> {
+        self.accept_when_free(name, Audience::Anyone).await
+    }
+
+    async fn accept_when_free(
+        &self,
+        name: &str,
+        audience: Audience,
+    ) -> Result<Incoming, AcceptError> {
         for _ in 0..150 {
-            match self.accept_streams(name).await {
+            match self.accept(name, audience).await {
                 Err(AcceptError::Taken { .. }) => {}
                 result => return result,
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        self.accept_streams(name).await
+        self.accept(name, audience).await
     }
 
-    /// Opens a stream to a peer that accepts this name. An unconnected peer is dialed if the roster
+    /// Opens a stream to a member that accepts this name. An unconnected one is dialed if the roster
     /// or discovery knows its addresses.
     ///
     /// Takes a round trip, or a dial of at most 10 seconds. Cancelling leaves nothing open.
     pub async fn open_stream(&self, peer: PeerId, name: &str) -> Result<Stream, OpenError> {
-        self.open(peer, name, Traffic::Messages).await
+        self.open(peer, name, (Traffic::Messages, Audience::Members)).await
+    }
+
+    /// Like [`open_stream`](Self::open_stream), but also to an outsider, which learns the name.
+    #[doc(hidden)]
+    pub async fn open_shared_stream(&self, peer: PeerId, name: &str) -> Result<Stream, OpenError> {
+        self.open(peer, name, (Traffic::Messages, Audience::Anyone)).await
     }
 
     /// Like [`open_stream`](Self::open_stream), for a transfer whose rate matters more than its
     /// delay. It takes TCP if the peer can be dialed there, even if other streams take QUIC. Making
     /// that connection delays the first such stream, by up to two seconds.
     pub async fn open_bulk_stream(&self, peer: PeerId, name: &str) -> Result<Stream, OpenError> {
-        self.open(peer, name, Traffic::Bulk).await
+        self.open(peer, name, (Traffic::Bulk, Audience::Members)).await
     }
 
-    async fn open(&self, peer: PeerId, name: &str, traffic: Traffic) -> Result<Stream, OpenError> {
+    async fn open(
+        &self,
+        peer: PeerId,
+        name: &str,
+        way: (Traffic, Audience),
+    ) -> Result<Stream, OpenError> {
         let protocol = streams::protocol(&self.mesh(), name)
             .ok_or_else(|| OpenError::Name { name: name.to_owned() })?;
         if peer == self.id() {
             let reason = "it is this node itself".to_owned();
             return Err(OpenError::Unreachable { peer, reason });
         }
-        streams::open(&self.inner.network, peer, protocol, name, traffic).await
+        streams::open(&self.inner.network, peer, protocol, name, way).await
     }
 
     /// Offers a service under this name to every node of the mesh, including this one.

@@ -24,7 +24,7 @@ use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 pub use self::channel::{ByteCount, FrameReader, FrameWriter};
 pub(crate) use self::{
     behaviour::{Behaviour, Event},
-    handler::{OpenFailure, OpenRequest, OutboundStream, Traffic},
+    handler::{Audience, OpenFailure, OpenRequest, OutboundStream, Traffic},
 };
 use crate::common::handle::{Closed, KeepAlive, request};
 
@@ -76,6 +76,8 @@ pub struct Stream {
     io: Compat<swarm::Stream>,
     peer: PeerId,
     name: Arc<str>,
+    /// Whether an outsider has opened the stream.
+    pub(crate) is_from_outsider: bool,
     /// Counts against the stream limit of the peer that opened the stream.
     _permit: Option<OwnedSemaphorePermit>,
     /// Marks the connection as in use.
@@ -90,7 +92,14 @@ impl Stream {
         permit: Option<OwnedSemaphorePermit>,
         in_use: Arc<()>,
     ) -> Self {
-        Self { io: io.compat(), peer, name, _permit: permit, _in_use: in_use }
+        Self {
+            io: io.compat(),
+            peer,
+            name,
+            is_from_outsider: false,
+            _permit: permit,
+            _in_use: in_use,
+        }
     }
 
     /// Returns the remote peer, as authenticated by the transport.
@@ -149,6 +158,7 @@ pub(crate) enum Request {
     Accept {
         protocol: StreamProtocol,
         name: Arc<str>,
+        audience: Audience,
         queue: mpsc::Sender<Stream>,
         reply: oneshot::Sender<Result<(), AcceptError>>,
     },
@@ -163,10 +173,12 @@ pub(crate) async fn accept(
     network: &mpsc::Sender<impl From<Request>>,
     protocol: StreamProtocol,
     name: &str,
+    audience: Audience,
 ) -> Result<mpsc::Receiver<Stream>, AcceptError> {
     let (queue, incoming) = mpsc::channel(MAX_BACKLOG);
     let name = name.into();
-    request(network, |reply| Request::Accept { protocol, name, queue, reply }.into()).await??;
+    let accept = |reply| Request::Accept { protocol, name, audience, queue, reply }.into();
+    request(network, accept).await??;
     Ok(incoming)
 }
 
@@ -176,11 +188,11 @@ pub(crate) async fn open(
     peer: PeerId,
     protocol: StreamProtocol,
     name: &str,
-    traffic: Traffic,
+    (traffic, audience): (Traffic, Audience),
 ) -> Result<Stream, OpenError> {
     let unreachable = |reason: &str| OpenError::Unreachable { peer, reason: reason.to_owned() };
     let (reply, answer) = oneshot::channel();
-    let opening = OpenRequest { protocol, traffic, reply };
+    let opening = OpenRequest { protocol, traffic, audience, reply };
     network.send(Request::Open { peer, opening }.into()).await.map_err(|_| Closed)?;
     let Ok(answer) = tokio::time::timeout(OPEN_TIMEOUT, answer).await else {
         return Err(unreachable(
@@ -194,6 +206,7 @@ pub(crate) async fn open(
         Ok(Err(OpenFailure::Unsupported)) => {
             Err(OpenError::NotTaken { peer, name: name.to_owned() })
         }
+        Ok(Err(OpenFailure::Outsider)) => Err(OpenError::Outsider { peer }),
         Ok(Err(OpenFailure::Unreachable(reason))) => Err(unreachable(&reason)),
         Err(_) if network.is_closed() => Err(Closed.into()),
         Err(_) => Err(unreachable("the connection was lost")),
@@ -278,5 +291,14 @@ pub enum OpenError {
         peer: PeerId,
         /// The reason.
         reason: String,
+    },
+    /// The peer is reachable, but isn't a member of this node's private mesh.
+    #[error(
+        "peer {peer} is not in this node's private mesh: to join its mesh, run `aether mesh \
+         invite` there, and paste the printed line here"
+    )]
+    Outsider {
+        /// The peer.
+        peer: PeerId,
     },
 }

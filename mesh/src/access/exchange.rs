@@ -27,18 +27,15 @@
 //! A listener reveals nothing about itself to non-members. Only peers whose capability an admin
 //! really signed get a more specific reason than "not a member".
 
-use std::{future::Future, io, pin::pin, time::Duration};
+use std::{io, time::Duration};
 
 use aether_core::PublicKey;
-use futures::{
-    AsyncReadExt as _, AsyncWriteExt as _,
-    future::{Either, poll_fn, select},
-};
+use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::{
     PeerId,
     core::{
-        ConnectedPoint, Endpoint,
-        muxing::{StreamMuxerBox, StreamMuxerExt as _, SubstreamBox},
+        ConnectedPoint,
+        muxing::{StreamMuxerBox, SubstreamBox},
     },
 };
 
@@ -46,7 +43,10 @@ use super::{
     Admission,
     proto::{Capability, MAX_CAPABILITY, Pass, Refusal},
 };
-use crate::identity::public_key;
+use crate::{
+    common::handshake::{drive, first_stream, is_dialer},
+    identity::public_key,
+};
 
 const VERSION: u8 = 1;
 const ACCEPTED: u8 = 0;
@@ -86,8 +86,7 @@ pub(crate) async fn exchange(
     muxer: StreamMuxerBox,
     point: ConnectedPoint,
 ) -> Result<(PeerId, StreamMuxerBox), ExchangeError> {
-    // In a simultaneous open for hole punching, one of the dialers acts as the listener.
-    let dials = matches!(point, ConnectedPoint::Dialer { role_override: Endpoint::Dialer, .. });
+    let dials = is_dialer(&point);
     let result = match tokio::time::timeout(TIMEOUT, run(&admission, peer, muxer, dials)).await {
         Ok(result) => result,
         Err(_) => Err(ExchangeError::Timeout),
@@ -128,17 +127,7 @@ async fn run(
     dials: bool,
 ) -> Result<StreamMuxerBox, ExchangeError> {
     let key = public_key(&peer).ok_or(ExchangeError::Key)?;
-    let stream = poll_fn(|cx| match dials {
-        true => {
-            // Opening a stream doesn't drive the connection, so poll it here.
-            if let std::task::Poll::Ready(Err(error)) = muxer.poll_unpin(cx) {
-                return std::task::Poll::Ready(Err(error));
-            }
-            muxer.poll_outbound_unpin(cx)
-        }
-        false => muxer.poll_inbound_unpin(cx),
-    });
-    let stream = stream.await?;
+    let stream = first_stream(&mut muxer, dials).await?;
     let handshake = async {
         let mut stream = stream;
         let result = match dials {
@@ -154,31 +143,6 @@ async fn run(
     let presented = drive(&mut muxer, handshake).await?;
     admission.record_presented(key, presented);
     Ok(muxer)
-}
-
-/// Polls a future together with the connection that it uses. Inbound streams opened meanwhile stay
-/// queued in the connection; address changes are ignored.
-async fn drive<T>(
-    muxer: &mut StreamMuxerBox,
-    handshake: impl Future<Output = Result<T, ExchangeError>>,
-) -> Result<T, ExchangeError> {
-    let background = poll_fn(|cx| {
-        loop {
-            match muxer.poll_unpin(cx) {
-                std::task::Poll::Ready(Ok(_)) => {}
-                std::task::Poll::Ready(Err(error)) => return std::task::Poll::Ready(error),
-                std::task::Poll::Pending => return std::task::Poll::Pending,
-            }
-        }
-    });
-    // Process received data before reporting the connection as lost.
-    match select(pin!(handshake), pin!(background)).await {
-        Either::Left((result, _)) => result,
-        Either::Right((error, handshake)) => match futures::FutureExt::now_or_never(handshake) {
-            Some(result) => result,
-            None => Err(error.into()),
-        },
-    }
 }
 
 async fn dial(

@@ -70,7 +70,7 @@ mod message;
 mod policy;
 mod readmission;
 mod revocation;
-mod token;
+pub(crate) mod token;
 mod wall;
 
 use std::{fmt, str::FromStr, time::Duration};

@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     common::{clock::Clock, proto::budget::Fault},
+    contacts::Share,
     driver::Command,
     identity::peer_id,
 };
@@ -42,6 +43,8 @@ pub(crate) struct Waiter {
     pub(super) from: Vec<PublicKey>,
     /// The collection containing the blob. Its holders are likely to hold the blob too.
     pub(super) within: Option<BlobId>,
+    /// The subject whose participants are asked too.
+    pub(super) among: Option<Share>,
     /// The requested byte range, or `None` for the whole blob.
     pub(super) range: Option<Range<u64>>,
     /// The number of bytes stored so far, and the size once it is verified.
@@ -463,6 +466,7 @@ mod tests {
         ToDownload::Join(Waiter {
             from,
             within: None,
+            among: None,
             range,
             progress: None,
             look_for,

@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     common::handle::{Closed, KeepAlive},
+    contacts::Share,
     identity::public_key,
 };
 
@@ -58,6 +59,8 @@ pub struct Blobs {
     requests: mpsc::Sender<Request>,
     /// See [`within`](Self::within).
     within: Option<BlobId>,
+    /// See [`among`](Self::among).
+    among: Option<Share>,
     /// See [`look_for`](Self::look_for).
     look_for: Option<Duration>,
     /// See [`at_most`](Self::at_most).
@@ -84,13 +87,28 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 impl Blobs {
     pub(crate) fn new(node: KeepAlive, store: BlobStore, requests: mpsc::Sender<Request>) -> Self {
-        Self { _node: node, store, requests, within: None, look_for: None, max_size: u64::MAX }
+        Self {
+            _node: node,
+            store,
+            requests,
+            within: None,
+            among: None,
+            look_for: None,
+            max_size: u64::MAX,
+        }
     }
 
     /// Returns a handle for fetching the files of a [`Collection`]. It asks the collection's
     /// providers first, which avoids a half-second search of all nodes for each file.
     pub fn within(&self, collection: BlobId) -> Self {
         Self { within: Some(collection), ..self.clone() }
+    }
+
+    /// Returns a handle whose downloads also ask the connected participants in a shared subject,
+    /// which no search of the mesh finds.
+    #[doc(hidden)]
+    pub fn among(&self, share: &Share) -> Self {
+        Self { among: Some(share.clone()), ..self.clone() }
     }
 
     /// Returns a handle with this timeout for finding a provider. A fetch fails if no potential
@@ -222,8 +240,16 @@ impl Blobs {
         let (done, ended) = oneshot::channel();
         let from = from.iter().filter_map(public_key).collect();
         let (within, look_for) = (self.within, self.look_for);
-        let join =
-            Waiter { from, within, range, progress, look_for, max_size: self.max_size, done };
+        let join = Waiter {
+            from,
+            within,
+            among: self.among.clone(),
+            range,
+            progress,
+            look_for,
+            max_size: self.max_size,
+            done,
+        };
         self.requests.send(Request::Get { id, waiter: join }).await.map_err(|_| Closed)?;
         ended.await.map_err(|_| Closed)?
     }

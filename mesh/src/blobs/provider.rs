@@ -23,7 +23,7 @@ use crate::{
     driver::Command,
     identity::peer_id,
     streams::{
-        self, Stream, Traffic,
+        self, Audience, Stream, Traffic,
         framed::{Framed, IoEvent, Pipe},
     },
 };
@@ -114,8 +114,9 @@ async fn open(parts: &Parts, peer: &PublicKey) -> io::Result<Stream> {
         Some(circle) => circle.greeting(peer).await.ok_or(io::ErrorKind::PermissionDenied)?,
         None => Vec::new(),
     };
-    let opened =
-        streams::open(&parts.network, peer, parts.protocol.clone(), "blobs", Traffic::Bulk);
+    // An outsider is a provider only if the caller has named it, or a share or a circle has.
+    let way = (Traffic::Bulk, Audience::Anyone);
+    let opened = streams::open(&parts.network, peer, parts.protocol.clone(), "blobs", way);
     let mut stream = opened.await.map_err(io::Error::other)?;
     stream.write_all(&greeting).await?;
     Ok(stream)

@@ -35,9 +35,10 @@ use super::{
 };
 use crate::{
     common::proto::{budget::Fault, frame_kind},
+    contacts::{Contacts, Share},
     driver::{self, Command, DriverContext, Gossip, InternalTopic, ProviderKey, Publisher},
-    identity::public_key,
-    streams::{self, Stream},
+    identity::{peer_id, public_key},
+    streams::{self, Audience, Stream},
 };
 
 /// Maximum number of downloads, including idle ones with no known provider.
@@ -85,6 +86,8 @@ struct ActiveDownload {
     /// Whether the download has no provider. An idle download doesn't count towards
     /// `max_downloads`.
     is_idle: Arc<AtomicBool>,
+    /// The subject whose participants are asked too.
+    among: Option<Share>,
 }
 
 pub(crate) struct BlobsDriver {
@@ -95,6 +98,9 @@ pub(crate) struct BlobsDriver {
     protocol: StreamProtocol,
     /// If the blobs are private, the peers to ask. The finder then gets no input.
     circle: Option<Arc<dyn Circle>>,
+    contacts: Contacts,
+    /// The streams that outsiders have opened to the node's own store.
+    outsiders: BTreeMap<StreamId, PeerId>,
     finder: Finder,
     serve: Serve,
     served: u64,
@@ -150,6 +156,8 @@ impl BlobsDriver {
             protocol: StreamProtocol::try_from_owned(name)
                 .expect("the protocol name starts with a slash"),
             circle: None,
+            contacts: Contacts::default(),
+            outsiders: BTreeMap::new(),
             finder: Finder::new(config.finder.clone(), me, driver::seed()),
             serve: Serve::new(config.serve.clone()),
             served: 0,
@@ -174,6 +182,11 @@ impl BlobsDriver {
         }
     }
 
+    /// Serves outsiders the blobs that their subjects offer.
+    pub(crate) fn with_contacts(self, contacts: Contacts) -> Self {
+        Self { contacts, ..self }
+    }
+
     pub(super) fn private(
         config: Config,
         common: DriverContext,
@@ -192,7 +205,8 @@ impl BlobsDriver {
         mut events: mpsc::Receiver<BlobsEvent>,
         queries: impl Future<Output = Option<InternalTopic>>,
     ) {
-        let accept = streams::accept(&self.common.network, self.protocol.clone(), "blobs");
+        let protocol = self.protocol.clone();
+        let accept = streams::accept(&self.common.network, protocol, "blobs", Audience::Anyone);
         let Ok(mut incoming) = accept.await else { return };
         let Some(mut queries) = queries.await else { return };
         self.publish = Some(queries.publish);
@@ -207,7 +221,7 @@ impl BlobsDriver {
                     None => return,
                     Some(request) => self.on_request(request),
                 },
-                Some(stream) = incoming.recv() => self.on_incoming(stream, std::future::pending()),
+                Some(stream) = incoming.recv() => self.on_stream_to_node(stream),
                 received = queries.messages.next() => match received {
                     None => return,
                     Some(event) => self.on_gossip(event),
@@ -308,8 +322,10 @@ impl BlobsDriver {
         for peer in near.chain(waiter.from.iter().copied()).collect::<Vec<PublicKey>>() {
             self.find(finder::Input::Hint { id, peer });
         }
+        let among = waiter.among.clone();
         let mut asked = ToDownload::Join(waiter);
-        if let Some(running) = self.downloads.get(&id) {
+        if let Some(running) = self.downloads.get_mut(&id) {
+            running.among = among.clone().or_else(|| running.among.take());
             match running.queue.try_send(asked) {
                 Ok(()) => return,
                 // The download has just ended or is stuck, so start a new one.
@@ -338,7 +354,7 @@ impl BlobsDriver {
             events: self.from_downloads.0.clone(),
             is_idle: is_idle.clone(),
         };
-        self.downloads.insert(id, ActiveDownload { queue, is_idle });
+        self.downloads.insert(id, ActiveDownload { queue, is_idle, among });
         self.download_tasks.spawn(async move {
             let opened = aether_task::spawn_blocking(move || DownloadTask::open(parts)).await;
             if let Ok(task) = opened {
@@ -369,6 +385,8 @@ impl BlobsDriver {
                 let enough = u8::try_from(self.config.fetch.max_parallel).unwrap_or(u8::MAX);
                 let enough = enough.clamp(1, finder::MAX_ENOUGH);
                 self.find(finder::Input::Look { id, enough });
+                let share = self.downloads.get(&id).and_then(|running| running.among.as_ref());
+                self.offer_providers(id, share.map(Share::connected).unwrap_or_default());
             }
             FromDownload::Useless { id, peer } => {
                 self.find(finder::Input::Useless { id, peer });
@@ -386,6 +404,23 @@ impl BlobsDriver {
                 self.start_queued();
             }
         }
+    }
+
+    fn on_stream_to_node(&mut self, stream: Stream) {
+        if stream.is_from_outsider {
+            if self.contacts.pins_for(&stream.peer()).is_empty() {
+                return;
+            }
+            self.outsiders.retain(|number, _| self.streams.contains_key(number));
+            self.outsiders.insert(self.next_stream + 1, stream.peer());
+        }
+        self.on_incoming(stream, std::future::pending());
+    }
+
+    /// Whether a stream's peer may fetch a blob.
+    fn may_fetch(&self, stream: StreamId, id: &BlobId) -> bool {
+        let outsider = self.outsiders.get(&stream);
+        outsider.is_none_or(|peer| self.store.is_held_by(id, &self.contacts.pins_for(peer)))
     }
 
     /// Serves a stream until it ends, or `cut` completes.
@@ -408,6 +443,13 @@ impl BlobsDriver {
 
     fn on_stream(&mut self, stream: StreamId, event: FromStream) {
         match event {
+            FromStream::Frame(Frame::Get(id)) if !self.may_fetch(stream, &id) => {
+                // The peer can't tell whether the blob is here.
+                if let Some(queue) = self.streams.remove(&stream) {
+                    let _ = queue.try_send(ToStream::Frame(Frame::NotHeld));
+                }
+                self.on_stream(stream, FromStream::Closed);
+            }
             FromStream::Frame(frame) => {
                 if let Frame::Get(id) = &frame {
                     self.pulls.on_get(stream, *id);
@@ -514,15 +556,20 @@ impl BlobsDriver {
             finder::Input::Look { id, .. } => {
                 self.lookups.push(Box::pin(async move { Some((id, circle.peers().await)) }));
             }
-            finder::Input::Found { id, mut peers } => {
-                // A download's queue may not take all of them, so each search starts elsewhere.
-                let first = driver::seed() as usize % peers.len().max(1);
-                peers.rotate_left(first);
-                for peer in peers {
-                    self.on_finder_output(finder::Output::Found { id, peer, preferred: false });
-                }
+            finder::Input::Found { id, peers } => {
+                self.offer_providers(id, peers.iter().map(peer_id).collect());
             }
             _ => {}
+        }
+    }
+
+    /// Has a download try peers that may or may not hold its blob.
+    fn offer_providers(&mut self, id: BlobId, mut peers: Vec<PeerId>) {
+        // A download's queue may not take all of them, so each search starts elsewhere.
+        let first = driver::seed() as usize % peers.len().max(1);
+        peers.rotate_left(first);
+        for peer in peers.iter().filter_map(public_key) {
+            self.on_finder_output(finder::Output::Found { id, peer, preferred: false });
         }
     }
 

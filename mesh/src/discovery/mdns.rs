@@ -4,6 +4,9 @@
 //! inserts the tag `/http-path/aether%2F<mesh>` before the peer id of each announced address. It
 //! accepts only addresses with the same tag, and strips the tag. A program unaware of the tag can't
 //! dial such an address by mistake.
+//!
+//! All default meshes have one id. So a node of a private mesh adds `%2F<its tag>`, and the
+//! [gate](crate::gate) says whom to dial.
 
 use std::{
     pin::Pin,
@@ -15,7 +18,10 @@ use std::{
 use aether_core::MeshId;
 use libp2p::{
     Multiaddr, PeerId,
-    core::{Endpoint, transport::PortUse},
+    core::{
+        Endpoint,
+        transport::{ListenerId, PortUse},
+    },
     mdns,
     multiaddr::Protocol,
     swarm::{
@@ -24,6 +30,8 @@ use libp2p::{
     },
 };
 use tokio::{runtime, sync::oneshot, time::Sleep};
+
+use crate::gate::Gate;
 
 /// Maximum wait for a listen address before the first query.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +46,12 @@ pub(crate) struct Discovered(pub(crate) Vec<(PeerId, Multiaddr)>);
 
 pub(crate) struct MeshMdns {
     inner: mdns::tokio::Behaviour,
+    mesh: MeshId,
+    gate: Gate,
+    /// The generation of the gate's terms for which `mark` was made.
+    generation: u64,
     mark: String,
+    listening: Vec<(ListenerId, Multiaddr)>,
     /// Whether the inner behaviour is being polled, which starts its mDNS queries to all nodes,
     /// including this one. Polling waits for a listen address to answer queries with. Otherwise
     /// nodes that start together could miss each other until the next query.
@@ -85,35 +98,65 @@ impl Drop for Responders {
 }
 
 impl MeshMdns {
-    pub(crate) fn new(mesh: &MeshId, local: PeerId) -> std::io::Result<Self> {
+    pub(crate) fn new(mesh: &MeshId, local: PeerId, gate: Gate) -> std::io::Result<Self> {
         let config = mdns::Config { query_interval: QUERY_INTERVAL, ..mdns::Config::default() };
         let inner = mdns::tokio::Behaviour::new(config, local)?;
         let start_timer = Box::pin(tokio::time::sleep(START_TIMEOUT));
         Ok(Self {
             inner,
-            mark: mark(mesh),
+            mesh: *mesh,
+            generation: gate.generation(),
+            mark: mark(mesh, gate.own_tag()),
+            gate,
+            listening: Vec::new(),
             has_started: false,
             start_timer,
             responders: Responders::start()?,
         })
     }
+
+    fn announce(&mut self, listener_id: ListenerId, address: &Multiaddr) {
+        let addr = &marked(address, &self.mark);
+        self.inner.on_swarm_event(FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }));
+    }
+
+    fn withdraw(&mut self, listener_id: ListenerId, address: &Multiaddr) {
+        let event = ExpiredListenAddr { listener_id, addr: &marked(address, &self.mark) };
+        self.inner.on_swarm_event(FromSwarm::ExpiredListenAddr(event));
+    }
+
+    /// Announces the addresses with a new tag, if the secret has changed.
+    fn follow_gate(&mut self) {
+        let generation = self.gate.generation();
+        if std::mem::replace(&mut self.generation, generation) == generation {
+            return;
+        }
+        let listening = self.listening.clone();
+        listening.iter().for_each(|(listener, address)| self.withdraw(*listener, address));
+        self.mark = mark(&self.mesh, self.gate.own_tag());
+        listening.iter().for_each(|(listener, address)| self.announce(*listener, address));
+    }
 }
 
-fn mark(mesh: &MeshId) -> String {
-    format!("aether/{}", mesh.short())
+fn mark(mesh: &MeshId, tag: Option<u64>) -> String {
+    let tag = tag.map(|tag| format!("/{tag:016x}")).unwrap_or_default();
+    format!("aether/{}{tag}", mesh.short())
 }
 
 fn marked(address: &Multiaddr, mark: &str) -> Multiaddr {
     address.clone().with(Protocol::HttpPath(mark.to_owned().into()))
 }
 
-/// Strips the mesh tag and the peer id from an address. Returns `None` if the tag isn't `mark`.
-fn unmarked(address: Multiaddr, mark: &str) -> Option<Multiaddr> {
+/// Strips the mark and the peer id from an address, and returns it with the node's tag. Returns
+/// `None` if the mark is of another mesh.
+fn unmarked(address: Multiaddr, mesh: &MeshId) -> Option<(Multiaddr, Option<u64>)> {
     let (mut address, _) = super::split_peer(address);
-    match address.pop()? {
-        Protocol::HttpPath(found) if found == mark => Some(address),
-        _ => None,
-    }
+    let Protocol::HttpPath(found) = address.pop()? else { return None };
+    let tag = match found.strip_prefix(&mark(mesh, None))? {
+        "" => None,
+        rest => Some(u64::from_str_radix(rest.strip_prefix('/')?, 16).ok()?),
+    };
+    Some((address, tag))
 }
 
 impl NetworkBehaviour for MeshMdns {
@@ -147,14 +190,12 @@ impl NetworkBehaviour for MeshMdns {
         match event {
             FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }) => {
                 self.has_started |= super::scope(addr) > super::Scope::Machine;
-                let addr = &marked(addr, &self.mark);
-                let event = NewListenAddr { listener_id, addr };
-                self.inner.on_swarm_event(FromSwarm::NewListenAddr(event));
+                self.listening.push((listener_id, addr.clone()));
+                self.announce(listener_id, addr);
             }
             FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr }) => {
-                let addr = &marked(addr, &self.mark);
-                let event = ExpiredListenAddr { listener_id, addr };
-                self.inner.on_swarm_event(FromSwarm::ExpiredListenAddr(event));
+                self.listening.retain(|(_, address)| address != addr);
+                self.withdraw(listener_id, addr);
             }
             event => self.inner.on_swarm_event(event),
         }
@@ -178,15 +219,17 @@ impl NetworkBehaviour for MeshMdns {
             return Poll::Pending;
         }
         self.has_started = true;
+        self.follow_gate();
         let _spawns_there = self.responders.runtime.enter();
         loop {
             let event = std::task::ready!(self.inner.poll(cx));
             if let ToSwarm::GenerateEvent(event) = event {
                 // Expiry is ignored: the planner evicts addresses by its own rules.
                 let mdns::Event::Discovered(found) = event else { continue };
-                let ours = found
-                    .into_iter()
-                    .filter_map(|(peer, address)| Some((peer, unmarked(address, &self.mark)?)));
+                let ours = found.into_iter().filter_map(|(peer, address)| {
+                    let (address, tag) = unmarked(address, &self.mesh)?;
+                    self.gate.is_expected(&peer, tag).then_some((peer, address))
+                });
                 let seen: Vec<_> = ours.collect();
                 if seen.is_empty() {
                     continue;
@@ -206,13 +249,15 @@ mod tests {
 
     #[test]
     fn only_the_own_mark_passes() {
-        let mark_of = |name| mark(&Genesis::open(name).unwrap().mesh_id());
+        let [ours, others] = ["ours", "others"].map(|name| Genesis::open(name).unwrap().mesh_id());
         let address: Multiaddr = "/ip4/192.0.2.1/udp/4001/quic-v1".parse().unwrap();
-        let sent = marked(&address, &mark_of("ours")).with(Protocol::P2p(PeerId::random()));
-        // Round-trip through text, as in a TXT record.
-        let received: Multiaddr = sent.to_string().parse().unwrap();
-        assert_eq!(unmarked(received.clone(), &mark_of("ours")), Some(address.clone()));
-        assert_eq!(unmarked(received, &mark_of("others")), None);
-        assert_eq!(unmarked(address.with(Protocol::P2p(PeerId::random())), &mark_of("ours")), None);
+        for tag in [None, Some(7)] {
+            let sent = marked(&address, &mark(&ours, tag)).with(Protocol::P2p(PeerId::random()));
+            // Round-trip through text, as in a TXT record.
+            let received: Multiaddr = sent.to_string().parse().unwrap();
+            assert_eq!(unmarked(received.clone(), &ours), Some((address.clone(), tag)));
+            assert_eq!(unmarked(received, &others), None);
+        }
+        assert_eq!(unmarked(address.with(Protocol::P2p(PeerId::random())), &ours), None);
     }
 }

@@ -4,7 +4,7 @@ use std::{io, num::NonZeroU32, time::Duration};
 
 use aether_core::MeshId;
 use libp2p::{
-    PeerId, StreamProtocol,
+    Multiaddr, PeerId, StreamProtocol,
     allow_block_list::{self, BlockedPeers},
     autonat,
     connection_limits::{self, ConnectionLimits},
@@ -20,16 +20,23 @@ use libp2p::{
 };
 use prometheus_client::registry::Registry;
 
-use super::{pings, relay_server::RelayServer};
+use super::{
+    members_only::{Entrance, MembersOnly},
+    pings,
+    relay_server::RelayServer,
+};
 use crate::{
     config::Config,
     discovery::mdns::MeshMdns,
+    gate::Gate,
     link::{self, codec::Codec},
     streams,
 };
 
 /// The derive nests the handler of each field in that of the next. The time to compile them grows
 /// steeply with that depth, so the fields that carry little traffic are grouped.
+///
+/// An outsider of a private mesh can use whatever isn't [`MembersOnly`].
 #[derive(NetworkBehaviour)]
 pub(crate) struct Behaviour {
     // Guards come first, so that no other behaviour sees a refused connection. The rest are ordered
@@ -39,11 +46,11 @@ pub(crate) struct Behaviour {
     pub(crate) discovery: Discovery,
     pub(crate) nat: Nat,
     pub(crate) ping: pings::Behaviour,
-    pub(crate) link_stream: link::stream::Behaviour,
+    pub(crate) link_stream: MembersOnly<link::stream::Behaviour>,
     pub(crate) identify: identify::Behaviour,
-    pub(crate) kad: kad::Behaviour<MemoryStore>,
-    pub(crate) link: request_response::Behaviour<Codec>,
-    pub(crate) gossip: gossipsub::Behaviour,
+    pub(crate) kad: MembersOnly<kad::Behaviour<MemoryStore>>,
+    pub(crate) link: MembersOnly<request_response::Behaviour<Codec>>,
+    pub(crate) gossip: MembersOnly<gossipsub::Behaviour>,
     pub(crate) streams: streams::Behaviour,
 }
 
@@ -53,6 +60,7 @@ pub(crate) struct Guards {
     limits: connection_limits::Behaviour,
     memory: Toggle<memory_connection_limits::Behaviour>,
     pub(crate) blocked: allow_block_list::Behaviour<BlockedPeers>,
+    entrance: Entrance,
 }
 
 /// The behaviours that find a node's first peers.
@@ -60,7 +68,7 @@ pub(crate) struct Guards {
 pub(crate) struct Discovery {
     mdns: Toggle<MeshMdns>,
     pub(crate) rendezvous_client: rendezvous::client::Behaviour,
-    rendezvous: Toggle<rendezvous::server::Behaviour>,
+    rendezvous: Toggle<MembersOnly<rendezvous::server::Behaviour>>,
 }
 
 /// The behaviours of NAT traversal.
@@ -116,15 +124,19 @@ impl Behaviour {
         config: &Config,
         key: &identity::Keypair,
         relay_client: relay::client::Behaviour,
+        gate: &Gate,
         registry: &mut Registry,
     ) -> Result<Self, io::Error> {
         let local = key.public().to_peer_id();
         let mesh = config.genesis.mesh_id();
         let internet = config.preset.is_internet();
+        let max_connections = config.limits.max_connections;
+        let gossip = super::gossipsub::behaviour(config.preset, max_connections, registry);
+        let link_stream = link::stream::Behaviour::new(link_stream_protocol(&mesh));
         Ok(Self {
-            guards: Guards::new(config),
-            discovery: Discovery::new(config, key)?,
-            nat: Nat::new(config, local, relay_client),
+            guards: Guards::new(config, gate),
+            discovery: Discovery::new(config, key, gate)?,
+            nat: Nat::new(config, local, relay_client, gate),
             identify: identify::Behaviour::new(
                 // Disable identify's cache, which would offer all of a peer's listen addresses for
                 // dialing, including loopback. A dial ends when any node answers, and on a loopback
@@ -137,72 +149,82 @@ impl Behaviour {
                     .with_push_listen_addr_updates(true),
             ),
             ping: pings::Behaviour::default(),
-            kad: kademlia(local, &mesh, internet),
-            gossip: super::gossipsub::behaviour(
-                config.preset,
-                config.limits.max_connections,
-                registry,
-            )
-            .map_err(io::Error::other)?,
-            link: request_response::Behaviour::with_codec(
-                Codec::default(),
-                config
-                    .link_versions
-                    .iter()
-                    .map(|version| (link_protocol(&mesh, *version), ProtocolSupport::Full)),
-                request_response::Config::default()
-                    // The largest frame takes this long at 100 kbit/s.
-                    .with_request_timeout(Duration::from_secs(20))
-                    .with_max_concurrent_streams(64),
-            ),
-            link_stream: link::stream::Behaviour::new(link_stream_protocol(&mesh)),
+            kad: MembersOnly::new(kademlia(local, &mesh, internet), gate),
+            gossip: MembersOnly::new(gossip.map_err(io::Error::other)?, gate),
+            link: MembersOnly::new(link_requests(config), gate),
+            link_stream: MembersOnly::new(link_stream, gate),
             streams: streams::Behaviour::new(
                 local,
                 streams::common_protocol(&mesh),
                 config.limits.max_streams,
                 internet,
+                gate.clone(),
             ),
         })
     }
 }
 
 impl Guards {
-    fn new(config: &Config) -> Self {
+    fn new(config: &Config, gate: &Gate) -> Self {
         let max_memory = config.limits.max_memory;
         Self {
             limits: connection_limits::Behaviour::new(limits(config)),
             memory: max_memory.map(memory_connection_limits::Behaviour::with_max_bytes).into(),
             blocked: allow_block_list::Behaviour::default(),
+            entrance: Entrance(gate.clone()),
         }
     }
 }
 
 impl Discovery {
-    fn new(config: &Config, key: &identity::Keypair) -> Result<Self, io::Error> {
+    fn new(config: &Config, key: &identity::Keypair, gate: &Gate) -> Result<Self, io::Error> {
         let local = key.public().to_peer_id();
         let mesh = config.genesis.mesh_id();
         Ok(Self {
-            mdns: config.mdns.then(|| MeshMdns::new(&mesh, local)).transpose()?.into(),
+            mdns: config
+                .mdns
+                .then(|| MeshMdns::new(&mesh, local, gate.clone()))
+                .transpose()?
+                .into(),
             rendezvous_client: rendezvous::client::Behaviour::new(key.clone()),
             rendezvous: (config.roles.rendezvous || config.preset.is_internet())
                 .then(|| rendezvous::server::Behaviour::new(rendezvous::server::Config::default()))
+                .map(|server| MembersOnly::new(server, gate))
                 .into(),
         })
     }
 }
 
 impl Nat {
-    fn new(config: &Config, local: PeerId, relay_client: relay::client::Behaviour) -> Self {
+    fn new(
+        config: &Config,
+        local: PeerId,
+        relay_client: relay::client::Behaviour,
+        gate: &Gate,
+    ) -> Self {
         let internet = config.preset.is_internet();
         Self {
             upnp: internet.then(upnp::tokio::Behaviour::default).into(),
             autonat_client: internet.then(autonat::v2::client::Behaviour::default).into(),
             autonat_server: internet.then(autonat::v2::server::Behaviour::default).into(),
             dcutr: internet.then(|| dcutr::Behaviour::new(local)).into(),
-            relay: relay_server(local, config).into(),
+            relay: relay_server(local, config, gate).into(),
             relay_client,
         }
     }
+}
+
+fn link_requests(config: &Config) -> request_response::Behaviour<Codec> {
+    let mesh = config.genesis.mesh_id();
+    let protocols = config.link_versions.iter().map(|version| link_protocol(&mesh, *version));
+    request_response::Behaviour::with_codec(
+        Codec::default(),
+        protocols.map(|protocol| (protocol, ProtocolSupport::Full)),
+        request_response::Config::default()
+            // The largest frame takes this long at 100 kbit/s.
+            .with_request_timeout(Duration::from_secs(20))
+            .with_max_concurrent_streams(64),
+    )
 }
 
 fn limits(config: &Config) -> ConnectionLimits {
@@ -242,7 +264,7 @@ fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<Memo
 const RELAY_BURST: NonZeroU32 = NonZeroU32::new(60).expect("the constant is not zero");
 
 /// Builds the relay server, unless this node never relays.
-fn relay_server(local: PeerId, config: &Config) -> Option<RelayServer> {
+fn relay_server(local: PeerId, config: &Config, gate: &Gate) -> Option<RelayServer> {
     let is_asked = config.roles.relay;
     if !is_asked && (!config.relay_when_public || !config.preset.is_internet()) {
         return None;
@@ -256,9 +278,16 @@ fn relay_server(local: PeerId, config: &Config) -> Option<RelayServer> {
         circuit_src_rate_limiters: Vec::new(),
         ..relay::Config::default()
     };
-    let limits = limits
+    let mut limits = limits
         .reservation_rate_per_peer(RELAY_BURST, Duration::from_secs(1))
         .circuit_src_per_peer(RELAY_BURST, Duration::from_secs(1));
+    if !config.relay.any_mesh {
+        // Anybody may reach those who are here, but only members and contacts may listen here.
+        let gate = gate.clone();
+        let is_known =
+            move |peer, _: &Multiaddr, _| !gate.is_outsider(&peer) || gate.is_contact(&peer);
+        limits.reservation_rate_limiters.push(Box::new(is_known));
+    }
     // An explicitly configured relay is enabled even without a confirmed address. Other nodes start
     // relaying once they are reachable.
     Some(RelayServer::new(local, limits, config.relay.max_reservations, is_asked))

@@ -16,6 +16,7 @@ mod healing;
 mod lan;
 mod link;
 mod maintenance;
+mod outsiders;
 mod planning;
 mod probes;
 mod providers;
@@ -43,7 +44,7 @@ use libp2p::{
     request_response::OutboundRequestId,
     swarm::{ConnectionId, SwarmEvent, dial_opts::DialOpts},
 };
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 pub(crate) use self::status::Query;
 use self::{
@@ -81,7 +82,8 @@ use crate::{
         nat::{Egress, Reachability},
         relays::{Relays, Reservation},
     },
-    driver::{Command, RosterChange},
+    driver::{Command, RosterChange, Wanted},
+    gate::Gate,
     identity::{peer_id, public_key},
     link::proto::Frame,
     membership::{ADMIN_ROLE, RosterEvent, proto as roster},
@@ -150,6 +152,15 @@ pub(crate) struct Network {
     records: Records,
     /// The admission check of a closed mesh.
     admission: Option<Admission>,
+    gate: Gate,
+    /// The outsiders that shared subjects need.
+    wanted: Wanted,
+    /// The members through which the machine has joined its private mesh.
+    introduced: Vec<Multiaddr>,
+    /// The configured seeds that have answered as outsiders.
+    outside_seeds: BTreeSet<PeerId>,
+    /// This node's advertised addresses, for its contacts.
+    addresses: watch::Sender<Vec<Multiaddr>>,
     relays: Relays,
     /// The limits of the relays that this node has used.
     circuit_limits: BTreeMap<PeerId, CircuitLimits>,
@@ -168,6 +179,8 @@ struct Peer {
     connections: BTreeMap<ConnectionId, Link>,
     topics: BTreeSet<TopicId>,
     linked: bool,
+    /// Whether the peer is outside this node's private mesh.
+    is_outsider: bool,
     /// Whether the peer is of another mesh, and only uses this node as its relay.
     is_guest: bool,
     /// Whether the peer has only libp2p's protocols.
@@ -256,6 +269,11 @@ impl Network {
             searches: Searches::default(),
             records: Records::default(),
             admission: access.map(|access| access.admission),
+            gate: parts.gate,
+            wanted: Wanted::default(),
+            introduced: parts.introduced,
+            outside_seeds: BTreeSet::new(),
+            addresses: parts.addresses,
             relays: Relays::new(config.relays.clone()),
             circuit_limits: BTreeMap::new(),
             external: ExternalState::default(),
@@ -374,6 +392,8 @@ impl Network {
             Command::Dial { addresses } => {
                 addresses.into_iter().for_each(|address| self.add_seed(address));
             }
+            Command::Wanted(wanted) => self.on_wanted(wanted),
+            Command::Terms { members } => self.on_terms(members),
             Command::Block { peer, reply } => drop(reply.send(self.block(peer))),
             Command::Unblock { peer } => self.unblock(peer),
             Command::Disconnect { peer, why } => {
@@ -381,9 +401,15 @@ impl Network {
                 tracing::info!(%peer, why, "disconnecting peer");
                 let _ = self.swarm.disconnect_peer_id(peer);
             }
-            Command::Stream(streams::Request::Accept { protocol, name, queue, reply }) => {
+            Command::Stream(streams::Request::Accept {
+                protocol,
+                name,
+                audience,
+                queue,
+                reply,
+            }) => {
                 let streams = &mut self.swarm.behaviour_mut().streams;
-                let _ = reply.send(streams.accept(protocol, name, queue));
+                let _ = reply.send(streams.accept(protocol, name, audience, queue));
             }
             Command::Stream(streams::Request::Open { peer, opening }) => {
                 self.open_stream(peer, opening)
@@ -447,6 +473,9 @@ pub(crate) struct Parts {
     pub(crate) address_book: AddressBook,
     pub(crate) dns: Dns,
     pub(crate) access: Option<AccessHooks>,
+    pub(crate) gate: Gate,
+    pub(crate) introduced: Vec<Multiaddr>,
+    pub(crate) addresses: watch::Sender<Vec<Multiaddr>>,
     pub(crate) key: PublicKey,
     pub(crate) seed: u64,
     /// Swarm events received during startup.

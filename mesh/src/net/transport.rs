@@ -8,7 +8,8 @@
 //! The stack is assembled without libp2p's builder, so that a step can run between authentication
 //! and the first protocol. After [`authenticate`](libp2p::core::transport::upgrade::Builder), the
 //! remote peer id is known. In a closed mesh, the capability [exchange] runs next on every
-//! transport, and admits or refuses the peer before any protocol sees it.
+//! transport, and admits or refuses the peer before any protocol sees it. In a private mesh, the
+//! [proof of the secret](exchange_proofs) takes its place.
 //!
 //! QUIC uses TLS 1.3 with `ChaCha20`, and CUBIC. TCP uses TLS 1.3 with AES-GCM if both processors
 //! have it, or else `ChaCha20`, and Noise with a peer that lacks TLS. On Linux it asks for BBR
@@ -62,6 +63,7 @@ use crate::{
     access::{Admission, exchange},
     config::{Config, Limits},
     discovery::dns::Dns,
+    gate::{Gate, exchange_proofs},
 };
 
 /// Timeout for establishing and upgrading a connection.
@@ -85,7 +87,7 @@ pub(crate) struct Reception {
 pub(crate) fn build(
     key: &identity::Keypair,
     relay: relay::client::Transport,
-    admission: Option<Admission>,
+    (admission, gate): (Option<Admission>, Gate),
     dns: &Dns,
     config: &Config,
     Reception { delay, hearing }: Reception,
@@ -112,7 +114,10 @@ pub(crate) fn build(
     #[cfg(feature = "bench")]
     let all = if config.is_plain { either(plain(key), all) } else { all };
     let all = match admission {
-        None => all,
+        None if gate.terms().is_none() => all,
+        None => all
+            .and_then(move |(peer, muxer), point| exchange_proofs(gate, peer, muxer, point))
+            .boxed(),
         Some(admission) => all
             .and_then(move |(peer, muxer), point| exchange(admission, peer, muxer, point))
             .boxed(),

@@ -14,7 +14,9 @@ use super::{
 use crate::{
     access::{EnterError, TokenError},
     config::{Config, Roles},
+    gate::Secret,
     identity::{self, IdentityError},
+    private_mesh::SecretError,
 };
 
 /// An error starting a node.
@@ -64,12 +66,15 @@ pub enum SpawnError {
     /// Another system error occurred during network setup.
     #[error("failed to set up the network")]
     Network(#[from] std::io::Error),
+    /// The mesh's secret, or the data folder's record of its mesh, can't be used.
+    #[error(transparent)]
+    Secret(#[from] SecretError),
 }
 
 /// A builder for a node. Unset options default to the preset's values.
 #[derive(Debug)]
 pub struct Builder {
-    config: Result<Config, SpawnError>,
+    pub(super) config: Result<Config, SpawnError>,
     key: Option<SecretKey>,
     pub(super) join: JoinOptions,
 }
@@ -92,11 +97,29 @@ impl Builder {
         self
     }
 
-    /// Joins the open mesh of this name instead of `aether`.
+    /// Joins the open mesh of this name, instead of the account's private one. Anybody who knows
+    /// the name can join too, unless the mesh also has a [secret](Self::secret).
     #[must_use]
     pub fn mesh(self, name: &str) -> Self {
         self.try_configure(|config| {
             config.genesis = Genesis::open(name)?;
+            config.is_named = true;
+            Ok(())
+        })
+    }
+
+    /// Joins the [private mesh](crate::private_mesh) of all nodes that have this secret, instead of
+    /// the account's. Use a long random text: whoever sees a node can test guesses at leisure.
+    ///
+    /// A data folder remembers the secret. After a start with another one, the node accepts both
+    /// until [`Node::close_mesh`].
+    #[must_use]
+    pub fn secret(self, text: &str) -> Self {
+        self.try_configure(|config| {
+            if text.trim().is_empty() {
+                return Err(SpawnError::Config("the mesh's secret is empty".to_owned()));
+            }
+            config.secret = Some(Secret::new(text));
             Ok(())
         })
     }
@@ -209,9 +232,12 @@ impl Builder {
                        relay as a node of an open mesh";
             return Err(SpawnError::Config(why.to_owned()));
         }
-        let storage = config.clone();
-        let opened = aether_task::spawn_blocking(move || Storage::open(&storage));
-        let opened = opened.await.map_err(std::io::Error::other)??;
+        let is_closed = credentials.is_some();
+        let opened = aether_task::spawn_blocking(move || {
+            let storage = Storage::open(&mut config, is_closed)?;
+            Ok::<_, SpawnError>((config, storage))
+        });
+        let (config, opened) = opened.await.map_err(std::io::Error::other)??;
         start(config, key, credentials, opened).await
     }
 }

@@ -33,7 +33,7 @@ impl AccessHandle {
 #[non_exhaustive]
 pub enum AccessError {
     /// The mesh is open, so it has no access control.
-    #[error("this node's mesh is open: only a closed mesh can admit or revoke members")]
+    #[error("this node's mesh is not closed: only a closed mesh can admit or revoke members")]
     Open,
     /// The revocation is invalid.
     #[error(transparent)]
@@ -70,9 +70,9 @@ impl Node {
     }
 
     /// Whether a connected peer, or this node, has at least the writer role. In an open mesh every
-    /// node may write. Cheap enough to call on every request.
+    /// node may write, and in a private one every member. Cheap enough to call on every request.
     pub fn may_write(&self, peer: &PeerId) -> bool {
-        let Some(access) = &self.inner.access else { return true };
+        let Some(access) = &self.inner.access else { return !self.is_outsider(peer) };
         let role = public_key(peer).and_then(|key| access.admission.role(&key));
         role.is_some_and(|role| role >= Role::Writer)
     }
@@ -130,7 +130,10 @@ impl Builder {
     /// stored membership.
     #[must_use]
     pub fn genesis(self, genesis: Genesis) -> Self {
-        self.configure(|config| config.genesis = genesis)
+        self.configure(|config| {
+            config.genesis = genesis;
+            config.is_named = true;
+        })
     }
 
     /// Joins a closed mesh with a token: an invite, or a membership that an admin signed for this

@@ -10,7 +10,7 @@ use crate::{
         proto::{ChainError, Invite, Issuer, Membership, Refusal, Revocations, Role, Wall},
         remembered, wall_now,
     },
-    config::{Config, default_genesis},
+    config::{Config, DEFAULT_MESH},
     identity::peer_id,
 };
 
@@ -93,8 +93,8 @@ fn choose_mesh(
     for (what, genesis) in [invite, membership, stored].into_iter().flatten() {
         // If the credentials are for a closed mesh with the configured name, select that closed
         // mesh.
-        let same = config.genesis.mode() == Mode::Open && config.genesis.name() == genesis.name();
-        if config.genesis == default_genesis() || same {
+        let is_named_so = [DEFAULT_MESH, genesis.name()].contains(&config.genesis.name());
+        if config.genesis.mode() == Mode::Open && is_named_so {
             config.genesis = genesis.clone();
         } else if config.genesis != *genesis {
             let (found, named) = (genesis.name().to_owned(), config.genesis.name().to_owned());

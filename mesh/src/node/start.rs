@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use aether_core::SecretKey;
 use aether_store::Store;
-use aether_task::JoinHandle;
+use aether_task::{JoinHandle, Spawn as _};
 use futures::future::BoxFuture;
 use libp2p::{PeerId, Swarm, relay, swarm};
 use prometheus_client::registry::Registry;
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::{broadcast, mpsc, watch};
 use tracing::Instrument as _;
 
 use super::{
@@ -16,6 +16,7 @@ use super::{
     builder::SpawnError,
     closed_mesh::AccessHandle,
     listen::{self, Ports},
+    private_mesh::PrivateMesh,
     shutdown::{Shutdown, ShutdownGuard},
     storage::Storage,
 };
@@ -24,11 +25,13 @@ use crate::{
     blobs::{BlobStore, BlobsDriver, BlobsEvent, proto::finder},
     common::clock::Clock,
     config::Config,
+    contacts::{Contacts, ContactsDriver},
     discovery::{
         address_book::{self, AddressBook},
         dns::Dns,
     },
     driver::{Command, DriverContext, seed},
+    gate::Gate,
     identity,
     membership::{
         self, MemberEvent, RosterDriver,
@@ -40,6 +43,7 @@ use crate::{
         behaviour::Behaviour,
         transport::{self, Reception},
     },
+    private_mesh::{Chosen, Line},
     pubsub::{self, LargeMessages, TopicsDriver},
     services::{ServicesDriver, ServicesEvent, proto::directory},
 };
@@ -62,7 +66,11 @@ async fn start_inner(
     credentials: Option<access::Credentials>,
     opened: Storage,
 ) -> Result<Node, SpawnError> {
-    let Storage { store, incarnation, blobs } = opened;
+    let Storage { store, incarnation, blobs, mesh } = opened;
+    let (choice, chosen) = mesh.unzip();
+    let (gate, introduced) =
+        chosen.map(|chosen| open_gate(chosen, &config, &key)).unwrap_or_default();
+    let private = choice.filter(|_| gate.is_private()).map(PrivateMesh::new);
     let clock = Clock::start();
     let mut registry = Registry::default();
     let access_parts = credentials
@@ -72,7 +80,8 @@ async fn start_inner(
     let admission = access.as_ref().map(|access: &net::AccessHooks| access.admission.clone());
     let dns = Dns::new(config.dns_server)?;
     let reception = Reception::default();
-    let mut swarm = build_swarm(&config, &key, admission, &dns, reception.clone(), &mut registry)?;
+    let checks = (admission, gate.clone());
+    let mut swarm = build_swarm(&config, &key, checks, &dns, reception.clone(), &mut registry)?;
     let metrics = Metrics::new(&mut registry);
     let libp2p_metrics = metrics::libp2p(&mut registry);
     // Members of a closed mesh must find each other even after all were offline for months.
@@ -83,6 +92,8 @@ async fn start_inner(
         path: config.data.clone().unwrap_or_default(),
         source,
     };
+    let contacts = Contacts::new(gate.clone());
+    contacts.load(&store).map_err(|error| unreadable(error.into()))?;
     let mut ports = Ports::open(&store).map_err(|error| unreadable(error.into()))?;
     let listen::Listening { early, unopened } =
         listen::listen(&mut swarm, &config.listen, &mut ports).await?;
@@ -95,19 +106,36 @@ async fn start_inner(
         address_book,
         dns,
         access,
+        gate,
+        introduced,
+        addresses: watch::Sender::default(),
         key: key.public(),
         seed: seed(),
         early,
     };
-    Ok(run(
+    let node = run(
         config,
         (key, store),
         (incarnation, blobs),
         (swarm, reception, unopened),
         parts,
-        access_parts,
+        (access_parts, private, contacts),
         registry,
-    ))
+    );
+    if node.is_private()
+        && let Ok(newcomers) = node.beside().accept_shared_streams(Line::STREAM).await
+    {
+        node.runtime().spawn_task(node.beside().tend_private_mesh(newcomers));
+    }
+    Ok(node)
+}
+
+/// Returns the gate, and the members through which the machine has joined.
+fn open_gate(chosen: Chosen, config: &Config, key: &SecretKey) -> (Gate, Vec<libp2p::Multiaddr>) {
+    let local = identity::peer_id(&key.public());
+    let max_connections = config.limits.max_connections as usize;
+    let gate = |terms| Gate::new(local, terms, max_connections, config.relay.any_mesh);
+    (chosen.terms.map(gate).unwrap_or_default(), chosen.members)
 }
 
 /// Sets up access control for a node of a closed mesh.
@@ -136,7 +164,7 @@ fn open_access(
 fn build_swarm(
     config: &Config,
     key: &SecretKey,
-    admission: Option<Admission>,
+    checks: (Option<Admission>, Gate),
     dns: &Dns,
     reception: Reception,
     registry: &mut Registry,
@@ -144,9 +172,10 @@ fn build_swarm(
     let keypair = identity::keypair(key);
     let local = keypair.public().to_peer_id();
     let (relay_transport, relay_client) = relay::client::new(local);
+    let gate = checks.1.clone();
     let transport =
-        transport::build(&keypair, relay_transport, admission, dns, config, reception, registry)?;
-    let behaviour = Behaviour::new(config, &keypair, relay_client, registry)?;
+        transport::build(&keypair, relay_transport, checks, dns, config, reception, registry)?;
+    let behaviour = Behaviour::new(config, &keypair, relay_client, &gate, registry)?;
     let swarm_config =
         swarm::Config::with_tokio_executor().with_idle_connection_timeout(config.idle_timeout());
     // libp2p's order of dialing prefers QUIC. Without NAT, the transport prefers TCP.
@@ -164,7 +193,7 @@ fn run(
     (incarnation, blob_store): (u64, BlobStore),
     (swarm, reception, unopened): (Swarm<Behaviour>, Reception, Vec<(libp2p::Multiaddr, String)>),
     parts: net::Parts,
-    access_parts: Option<AccessParts>,
+    (access_parts, private, contacts): (Option<AccessParts>, Option<PrivateMesh>, Contacts),
     mut registry: Registry,
 ) -> Node {
     let (clock, metrics, large) = (parts.clock, parts.metrics.clone(), config.limits.max_large);
@@ -184,11 +213,14 @@ fn run(
 
     let (mesh, network) = (config.genesis.mesh_id(), network_tx.clone());
     let common = DriverContext { mesh, key: key.clone(), incarnation, clock, network };
+    let gate = parts.gate.clone();
+    let addresses = parts.addresses.subscribe();
     let network = Network::new(swarm, reception.hearing.clone(), config.clone(), parts, senders);
     let topics = TopicsDriver::new(pubsub_config(&config), &common, metrics.clone());
     let services = ServicesDriver::new(config.services.clone(), common.clone(), &mut registry);
     let blobs =
-        BlobsDriver::new(config.blobs.clone(), common.clone(), blob_store.clone(), &mut registry);
+        BlobsDriver::new(config.blobs.clone(), common.clone(), blob_store.clone(), &mut registry)
+            .with_contacts(contacts.clone());
     let members = roster_driver(&config, &common, &metrics, events, to_others);
     let (access, access_task) = access_parts
         .map(|access_parts| access_driver(access_parts, clock, metrics, &network_tx))
@@ -203,6 +235,10 @@ fn run(
         spawn(local, "blobs", blobs.run(blobs_rx, receivers.blobs, queries)),
     ];
     tasks.extend(access_task.map(|task| spawn(local, "access", task)));
+    if private.is_some() {
+        let driver = ContactsDriver::new(contacts.clone(), common, store.clone());
+        tasks.push(spawn(local, "contacts", driver.run(addresses)));
+    }
     tracing::info!(peer = %local, mesh = %mesh.short(), "node started");
     let inner = Arc::new(Inner {
         key,
@@ -219,6 +255,9 @@ fn run(
         blob_store,
         member_events,
         access,
+        private,
+        gate,
+        contacts,
         clock,
         reception,
         unopened,

@@ -7,15 +7,19 @@ use std::{
     time::Duration,
 };
 
-use aether_core::wire::Reader;
+use aether_core::{Genesis, wire::Reader};
 use aether_store::{Batch, Durability, Options, Store, files};
+use libp2p::PeerId;
 
 use super::SpawnError;
 use crate::{
     blobs::{self, BlobStore},
     common::clock::Clock,
     config::Config,
-    memory, pubsub,
+    discovery::address_book::AddressBook,
+    memory,
+    private_mesh::{Choice, Chosen},
+    pubsub,
 };
 
 /// Retry count and delay for opening a locked folder, 5 seconds in total. A node that has just
@@ -33,11 +37,13 @@ pub(super) struct Storage {
     pub(super) store: Store,
     pub(super) incarnation: u64,
     pub(super) blobs: BlobStore,
+    /// `None` in a closed mesh.
+    pub(super) mesh: Option<(Choice, Chosen)>,
 }
 
 impl Storage {
-    /// Opens the stores. Blocks on disk I/O.
-    pub(super) fn open(config: &Config) -> Result<Self, SpawnError> {
+    /// Opens the stores, and sets the mesh unless it is closed. Blocks on disk I/O.
+    pub(super) fn open(config: &mut Config, is_closed: bool) -> Result<Self, SpawnError> {
         if config.data.is_none() {
             remove_abandoned(&std::env::temp_dir());
         }
@@ -58,8 +64,26 @@ impl Storage {
             mark(blobs.path());
         }
         pubsub::remove_leftovers(&blobs);
-        Ok(Self { store, incarnation, blobs })
+        let mesh = (!is_closed).then(|| choose_mesh(config, &store)).transpose()?;
+        Ok(Self { store, incarnation, blobs, mesh })
     }
+}
+
+fn choose_mesh(config: &mut Config, store: &Store) -> Result<(Choice, Chosen), SpawnError> {
+    let mut choice = Choice::new(config);
+    let chosen = choice.start(|| remembered_peers(config, store))?;
+    config.genesis = Genesis::open(&chosen.name)?;
+    Ok((choice, chosen))
+}
+
+/// Returns the peers that a folder has met. If there are any, it was part of its cluster.
+fn remembered_peers(config: &Config, store: &Store) -> Vec<PeerId> {
+    let book = AddressBook::open(store.clone(), Duration::MAX);
+    let mut peers = book.map(|book| book.seen_within(Duration::MAX)).unwrap_or_default();
+    if !peers.is_empty() {
+        peers.extend(&config.founders);
+    }
+    peers
 }
 
 /// Returns the store's options for a process with this much memory. While compaction lags, a

@@ -22,6 +22,8 @@
 //!    while a small mesh has fewer than `target` connections, and while no member is connected.
 //! 10. **Healing.** Each part of a split mesh has enough peers. So every node dials one seed and
 //!     one former member at each interval, among those that its roster lacks.
+//! 11. **Outsiders** of a private mesh don't count as connections. Either end closes one that is
+//!     neither required nor held for 15 seconds, and that counts as a failed dial.
 //!
 //! Peers are named by `P` and addresses by `A`, so that the simulator runs this without libp2p.
 
@@ -188,7 +190,8 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
 
     /// Whether a peer is connected, or in the roster.
     pub fn is_in_reach(&self, peer: &P) -> bool {
-        self.links.contains_key(peer) || self.members.contains_key(peer)
+        self.links.contains_key(peer) && !self.contacts.is_outsider(peer)
+            || self.members.contains_key(peer)
     }
 
     /// Whether a former member is out of reach, without having said farewell.
@@ -209,7 +212,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
         let member = Member {
             listing,
             place: Place::of(&listing.key),
-            lot: Subject::secret(self.secret).tag(&listing.key),
+            lot: Subject::from_number(self.secret).tag(&listing.key),
             tags: Arc::default(),
             shared: BTreeSet::new(),
             missed_since: None,
@@ -240,11 +243,19 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
         }
     }
 
+    /// Records that a connected peer is outside this node's private mesh.
+    pub fn on_outsider(&mut self, peer: P) {
+        self.contacts.on_outsider(peer);
+    }
+
     /// Records that the last connection to a peer has closed.
     pub fn on_disconnected(&mut self, now: Time, peer: P) {
         self.is_stale = true;
         let Some(link) = self.links.remove(&peer) else { return };
-        let was_refused = self.is_large() && link.is_own && now < link.since + BRIEF;
+        let is_outsider = self.contacts.is_outsider(&peer);
+        let is_brief = link.is_own && now < link.since + BRIEF;
+        let was_refused = is_brief && (self.is_large() || is_outsider)
+            || is_outsider && !self.contacts.is_required(&peer);
         self.contacts.on_disconnected(now, peer, was_refused);
     }
 
@@ -290,7 +301,11 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
         if !self.healer.is_due(now) {
             return Vec::new();
         }
-        let is_missing = |peer: &P| !self.is_in_reach(peer) && !self.contacts.is_banned(peer);
+        let is_missing = |peer: &P| {
+            !self.is_in_reach(peer)
+                && !self.links.contains_key(peer)
+                && !self.contacts.is_banned(peer)
+        };
         // The seeds at which no node has answered yet are dialed anyway.
         let seeds = self.contacts.seeds().filter(|(peer, _)| peer.as_ref().is_some_and(is_missing));
         let seeds = seeds.map(|(_, dial)| dial).collect();
@@ -370,9 +385,10 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
             // Healing would dial such a seed again and again.
             let is_lone_seed = self.contacts.is_seed(peer) && !self.members.contains_key(peer);
             let is_wanted = self.choice.wants(peer) || self.contacts.is_required(peer);
+            let may_close = is_large && link.is_own || self.contacts.is_outsider(peer);
             if is_wanted || is_lone_seed || is_held(peer) {
                 link.used = now;
-            } else if is_large && link.is_own && now >= link.used + LINGER {
+            } else if may_close && now >= link.used + LINGER {
                 close.push(*peer);
             } else if now >= link.used + MIN_LINGER {
                 unused.push((link.used, *peer));

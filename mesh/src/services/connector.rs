@@ -57,7 +57,7 @@ impl Connector {
             peer,
             self.protocol.clone(),
             "services",
-            streams::Traffic::Messages,
+            (streams::Traffic::Messages, streams::Audience::Members),
         );
         match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
             Ok(Ok(stream)) => Ok(Box::new(stream)),

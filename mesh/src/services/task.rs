@@ -221,7 +221,8 @@ impl ServicesDriver {
         announcements: impl Future<Output = Option<InternalTopic>>,
     ) {
         let protocol = self.connector.protocol.clone();
-        let accept = streams::accept(&self.common.network, protocol, "services");
+        let accept =
+            streams::accept(&self.common.network, protocol, "services", streams::Audience::Members);
         let Ok(mut streams) = accept.await else { return };
         let Some(mut announcements) = announcements.await else { return };
         self.publish = Some(announcements.publish);

@@ -20,9 +20,12 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
     AcceptError, MAX_NAMES, Stream,
-    handler::{AcceptUpgrade, Handler, InboundStream, OpenFailure, OpenRequest, Traffic},
+    handler::{AcceptUpgrade, Audience, Handler, InboundStream, OpenFailure, OpenRequest, Traffic},
 };
-use crate::discovery::{is_quic, is_relayed};
+use crate::{
+    discovery::{is_quic, is_relayed},
+    gate::Gate,
+};
 
 /// Maximum streams waiting for a connection, across all peers.
 const MAX_WAITING: usize = 1024;
@@ -58,6 +61,9 @@ pub(crate) struct Behaviour {
     common: StreamProtocol,
     /// The listeners' protocols, shared with the connection handlers.
     protocols: watch::Sender<AcceptUpgrade>,
+    /// Those of them that outsiders may open.
+    shared: watch::Sender<AcceptUpgrade>,
+    gate: Gate,
     peers: BTreeMap<PeerId, Peer>,
     /// Open requests waiting for a connection.
     waiting: BTreeMap<PeerId, Vec<OpenRequest>>,
@@ -71,6 +77,7 @@ pub(crate) struct Behaviour {
 struct Listener {
     protocol: StreamProtocol,
     name: Arc<str>,
+    audience: Audience,
     queue: mpsc::Sender<Stream>,
 }
 
@@ -78,6 +85,7 @@ struct Peer {
     connections: BTreeMap<ConnectionId, Connection>,
     /// Limits the peer's inbound streams.
     permits: Arc<Semaphore>,
+    is_outsider: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +127,7 @@ impl Behaviour {
         common: StreamProtocol,
         max_streams: usize,
         prefers_quic: bool,
+        gate: Gate,
     ) -> Self {
         Self {
             local,
@@ -126,6 +135,8 @@ impl Behaviour {
             prefers_quic,
             listeners: BTreeMap::new(),
             protocols: watch::Sender::new(AcceptUpgrade::new(common.clone(), Vec::new())),
+            shared: watch::Sender::new(AcceptUpgrade::new(common.clone(), Vec::new())),
+            gate,
             common,
             peers: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -140,6 +151,7 @@ impl Behaviour {
         &mut self,
         protocol: StreamProtocol,
         name: Arc<str>,
+        audience: Audience,
         queue: mpsc::Sender<Stream>,
     ) -> Result<(), AcceptError> {
         self.prune_listeners();
@@ -150,7 +162,7 @@ impl Behaviour {
             return Err(AcceptError::TooMany);
         }
         let key = protocol.as_ref().to_owned();
-        self.listeners.insert(key, Listener { protocol, name, queue });
+        self.listeners.insert(key, Listener { protocol, name, audience, queue });
         self.publish_protocols();
         Ok(())
     }
@@ -168,6 +180,10 @@ impl Behaviour {
     /// for one.
     pub(crate) fn open(&mut self, peer: PeerId, addresses: Vec<Multiaddr>, request: OpenRequest) {
         if let Some(connection) = self.best_connection(&peer, request.traffic) {
+            if request.audience == Audience::Members && self.is_outsider(&peer) {
+                let _ = request.reply.send(Err(OpenFailure::Outsider));
+                return;
+            }
             let state = self.peers.get_mut(&peer);
             if let Some(used) = state.and_then(|state| state.connections.get_mut(&connection)) {
                 used.idle_ticks = 0;
@@ -185,6 +201,16 @@ impl Behaviour {
         }
         self.waiting.entry(peer).or_default().push(request);
         self.dial(peer, addresses);
+    }
+
+    /// Whether a peer has connected as an outsider, or has become one since.
+    fn is_outsider(&self, peer: &PeerId) -> bool {
+        self.peers.get(peer).is_none_or(|known| known.is_outsider) || self.gate.is_outsider(peer)
+    }
+
+    /// Returns the protocols that this node accepts, and from whom.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = (&StreamProtocol, Audience)> {
+        self.listeners.values().map(|listener| (&listener.protocol, listener.audience))
     }
 
     fn dial(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
@@ -272,6 +298,9 @@ impl Behaviour {
     fn publish_protocols(&self) {
         let accepted = self.listeners.values().map(|listener| listener.protocol.clone()).collect();
         self.protocols.send_replace(AcceptUpgrade::new(self.common.clone(), accepted));
+        let shared = self.listeners().filter(|(_, audience)| *audience == Audience::Anyone);
+        let shared = shared.map(|(protocol, _)| protocol.clone()).collect();
+        self.shared.send_replace(AcceptUpgrade::new(self.common.clone(), shared).unannounced());
     }
 
     fn on_connected(
@@ -281,10 +310,13 @@ impl Behaviour {
         (dialed, path): (bool, Path),
     ) -> Handler {
         let max_streams = self.max_streams;
-        let (in_use, protocols) = (Arc::new(()), self.protocols.subscribe());
+        let is_outsider = self.gate.is_outsider(&peer);
+        let protocols = if is_outsider { &self.shared } else { &self.protocols }.subscribe();
+        let in_use = Arc::new(());
         let state = self.peers.entry(peer).or_insert_with(|| Peer {
             connections: BTreeMap::new(),
             permits: Arc::new(Semaphore::new(max_streams)),
+            is_outsider,
         });
         let new = Connection { path, dialed, idle_ticks: 0, in_use: in_use.clone() };
         state.connections.insert(connection, new);
@@ -384,6 +416,10 @@ impl NetworkBehaviour for Behaviour {
         InboundStream { protocol, stream }: THandlerOutEvent<Self>,
     ) {
         let Some(listener) = self.listeners.get(protocol.as_ref()) else { return };
+        let is_outsider = self.is_outsider(&peer);
+        if is_outsider && listener.audience == Audience::Members {
+            return;
+        }
         let Some(state) = self.peers.get(&peer) else { return };
         let Some(in_use) = state.connections.get(&connection).map(|c| c.in_use.clone()) else {
             return;
@@ -391,7 +427,8 @@ impl NetworkBehaviour for Behaviour {
         let Ok(permit) = state.permits.clone().try_acquire_owned() else {
             return self.push_action(ToSwarm::GenerateEvent(Event::OverLimit));
         };
-        let stream = Stream::new(stream, peer, listener.name.clone(), Some(permit), in_use);
+        let mut stream = Stream::new(stream, peer, listener.name.clone(), Some(permit), in_use);
+        stream.is_from_outsider = is_outsider;
         if let Err(mpsc::error::TrySendError::Full(_)) = listener.queue.try_send(stream) {
             self.push_action(ToSwarm::GenerateEvent(Event::BacklogFull));
         }
@@ -414,7 +451,7 @@ mod tests {
     use super::*;
 
     fn behaviour(local: PeerId) -> Behaviour {
-        Behaviour::new(local, StreamProtocol::new("/stream"), 1, true)
+        Behaviour::new(local, StreamProtocol::new("/stream"), 1, true, Gate::default())
     }
 
     #[test]

@@ -50,11 +50,19 @@ pub(crate) enum Traffic {
     Bulk,
 }
 
+/// Who may be at the other end of a stream, in a private mesh.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    Members,
+    Anyone,
+}
+
 /// A request to open a stream.
 #[derive(Debug)]
 pub(crate) struct OpenRequest {
     pub(crate) protocol: StreamProtocol,
     pub(crate) traffic: Traffic,
+    pub(crate) audience: Audience,
     pub(crate) reply: oneshot::Sender<Result<OutboundStream, OpenFailure>>,
 }
 
@@ -73,6 +81,8 @@ pub(crate) struct OutboundStream {
 pub(crate) enum OpenFailure {
     /// The peer doesn't support the protocol.
     Unsupported,
+    /// The stream is for members, and the peer is none.
+    Outsider,
     /// The peer couldn't be reached.
     Unreachable(String),
 }
@@ -99,6 +109,11 @@ impl AcceptUpgrade {
         let announced = std::iter::once(common).chain(names).collect::<Vec<_>>();
         let accepted = accepted.iter().map(|protocol| protocol.as_ref().to_owned()).collect();
         Self { accepted: Arc::new(accepted), announced: announced.into() }
+    }
+
+    /// Announces no name, since a name may tell what the node shares with others.
+    pub(crate) fn unannounced(self) -> Self {
+        Self { announced: [self.common().clone()].into(), ..self }
     }
 
     fn common(&self) -> &StreamProtocol {

@@ -19,6 +19,7 @@ mod large;
 mod names;
 mod node;
 mod pings;
+mod private;
 mod relays;
 mod released;
 mod services;

@@ -25,14 +25,16 @@ pub(super) const INVITE: &str = "aether_invite1_";
 pub(super) const MEMBERSHIP: &str = "aether_membership1_";
 pub(super) const CAPABILITY: &str = "aether_capability1_";
 pub(super) const REVOCATION: &str = "aether_revocation1_";
+pub(crate) const JOIN: &str = "aether_join1_";
 const GENESIS: &str = "aether_genesis1_";
 
-const KINDS: [(&str, &str); 5] = [
+const KINDS: [(&str, &str); 6] = [
     (GENESIS, "a genesis"),
     (INVITE, "an invite"),
     (MEMBERSHIP, "a membership"),
     (CAPABILITY, "a capability"),
     (REVOCATION, "a revocation"),
+    (JOIN, "a private mesh's line for `aether join`"),
 ];
 
 const MAX_ADDRESSES: usize = 8;
@@ -42,13 +44,13 @@ const MAX_GENESIS: usize = 4 + Genesis::MAX_NAME + 2 + 32 * Genesis::MAX_ADMINS;
 const MAX_TOKEN: usize =
     1 + 2 + MAX_GENESIS + 2 + MAX_CAPABILITY + 32 + 1 + MAX_ADDRESSES * (2 + MAX_ADDRESS);
 
-pub(super) fn armor(kind: &str, bytes: &[u8]) -> String {
+pub(crate) fn armor(kind: &str, bytes: &[u8]) -> String {
     let mut bytes = bytes.to_vec();
     bytes.extend(checksum(kind, &bytes));
     format!("{kind}{}", BASE64URL_NOPAD.encode(&bytes))
 }
 
-pub(super) fn unarmor(kind: &'static str, text: &str, max: usize) -> Result<Vec<u8>, TokenError> {
+pub(crate) fn unarmor(kind: &'static str, text: &str, max: usize) -> Result<Vec<u8>, TokenError> {
     // Allow for whitespace. Anything longer is another kind of token, or two pasted together.
     let longest = 2 * (kind.len() + (max + CHECKSUM_LEN).div_ceil(3) * 4);
     let name = |kind: &str| KINDS.iter().find(|(k, _)| *k == kind).map_or("a token", |(_, n)| n);

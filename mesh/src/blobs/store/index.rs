@@ -56,7 +56,7 @@ pub(super) struct Index {
     /// The part of `used` that can't be evicted.
     kept: u64,
     pins: BTreeMap<BlobId, BTreeMap<String, PinScope>>,
-    /// The children of each pinned collection.
+    /// The children of each pinned collection, ascending.
     children: BTreeMap<BlobId, Vec<BlobId>>,
     /// The number of pinned collections containing each blob.
     parents: BTreeMap<BlobId, u32>,
@@ -312,6 +312,17 @@ impl Index {
         self.pins.get(id)?.get(name).copied()
     }
 
+    /// Whether a pin with one of these names holds the blob, or a collection that lists it.
+    pub(super) fn is_held_by(&self, id: &BlobId, names: &[String]) -> bool {
+        let has_pin = |id, least| names.iter().any(|name| self.pin_of(id, name) >= Some(least));
+        let mut collections = self.children.iter();
+        has_pin(id, PinScope::Blob)
+            || self.parents.contains_key(id)
+                && collections.any(|(parent, children)| {
+                    has_pin(parent, PinScope::Collection) && children.binary_search(id).is_ok()
+                })
+    }
+
     /// Whether any pin covers this collection's children.
     fn pins_children(&self, id: &BlobId) -> bool {
         let names = self.pins.get(id);
@@ -323,10 +334,11 @@ impl Index {
         self.pins_children(id) && !self.children.contains_key(id)
     }
 
-    pub(super) fn set_children(&mut self, id: BlobId, children: Vec<BlobId>) {
+    pub(super) fn set_children(&mut self, id: BlobId, mut children: Vec<BlobId>) {
         if !self.needs_children(&id) {
             return;
         }
+        children.sort_unstable();
         for child in &children {
             *self.parents.entry(*child).or_default() += 1;
             self.refresh(child);

@@ -165,6 +165,11 @@ impl BlobStore {
         index.pins().map(pin).collect()
     }
 
+    /// Whether a pin with one of these names holds the blob, or a collection that lists it.
+    pub(crate) fn is_held_by(&self, id: &BlobId, names: &[String]) -> bool {
+        self.inner.index().is_held_by(id, names)
+    }
+
     /// Checks that the blob is a collection, if it is already complete.
     fn check_collection(&self, id: &BlobId) -> Result<(), PinError> {
         let in_use = BlobGuard::existing(&self.inner, id).filter(BlobGuard::is_complete);

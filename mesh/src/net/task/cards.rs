@@ -28,6 +28,7 @@ impl Network {
             },
         };
         self.to_roster.send(RosterEvent::Profile(profile));
+        self.addresses.send_if_modified(|old| std::mem::replace(old, addresses) != *old);
     }
 
     pub(super) fn roles(&self) -> Roles {
@@ -69,6 +70,7 @@ impl Network {
             }
             RosterChange::Tags { peer, tags } => self.planner.on_tags(&peer_id(&peer), tags),
             RosterChange::Left { peer, farewell } => {
+                self.gate.set_listed(peer_id(&peer), false);
                 self.planner.on_left(peer_id(&peer), farewell);
                 self.remove_route(&peer_id(&peer));
             }
@@ -84,6 +86,7 @@ impl Network {
             self.on_peer_address(address);
             self.planner.contacts_mut().add_address(peer, address.clone());
         }
+        self.gate.set_listed(peer, true);
         let is_new = self.planner.on_listed(self.clock.now(), peer, listing);
         self.add_route(peer, addresses, is_new);
     }

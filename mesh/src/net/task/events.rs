@@ -185,11 +185,13 @@ impl Network {
         };
         tracing::debug!(%peer, connection = %id, ?endpoint, "connected");
         let link = self.new_link(&peer, endpoint);
+        let is_outsider = self.gate.is_outsider(&peer);
         let state = self.peers.entry(peer).or_insert_with(|| Peer {
             key,
             connections: BTreeMap::new(),
             topics: BTreeSet::new(),
             linked: false,
+            is_outsider,
             is_guest: false,
             is_stock: false,
             has_link_stream: false,
@@ -212,6 +214,9 @@ impl Network {
             }
         };
         self.planner.on_connected(now, peer, dialed.as_ref());
+        if is_outsider {
+            self.on_outsider(peer, dialed.as_ref());
+        }
         self.on_tcp_dial_ended(peer, id);
         self.notify_access(AccessEvent::Connected { peer: key });
     }
@@ -304,12 +309,11 @@ impl Network {
         if theirs.starts_with("/aether/") && *theirs != identify_protocol(&self.mesh) {
             return self.on_other_mesh(peer, connection, info);
         }
-        let speaks_link = self
-            .config
-            .link_versions
-            .iter()
-            .any(|version| info.protocols.contains(&link_protocol(&self.mesh, *version)));
         let Some(state) = self.peers.get_mut(&peer) else { return };
+        let is_outsider = state.is_outsider;
+        let is_listed =
+            |version: &u32| info.protocols.contains(&link_protocol(&self.mesh, *version));
+        let speaks_link = !is_outsider && self.config.link_versions.iter().any(is_listed);
         let key = state.key;
         let link_stream = self.swarm.behaviour().link_stream.protocol();
         state.has_link_stream = speaks_link && info.protocols.contains(link_stream);
@@ -330,13 +334,16 @@ impl Network {
         state.linked |= speaks_link;
         let topics: Vec<TopicId> = state.topics.iter().copied().collect();
         self.dial_on_lan(peer, &info.listen_addrs);
-        self.set_stock(peer, !speaks_link);
+        self.set_stock(peer, !speaks_link && !is_outsider);
         // Ignore the loopback addresses of a peer on another machine.
         let is_remote = seen.is_some_and(|reach| reach > Scope::Machine);
         let useful = info.listen_addrs.iter().filter(|address| {
             self.is_routable(address) && !(is_remote && discovery::scope(address) == Scope::Machine)
         });
-        let bare = useful.take(16).map(|address| discovery::split_peer(address.clone()).0);
+        let is_wanted = !is_outsider || self.gate.is_contact(&peer);
+        let bare = useful
+            .take(if is_wanted { 16 } else { 0 })
+            .map(|address| discovery::split_peer(address.clone()).0);
         for bare in discovery::one_per_relay(bare) {
             if speaks_link {
                 self.swarm.behaviour_mut().kad.add_address(&peer, bare.clone());
@@ -351,20 +358,16 @@ impl Network {
         }
         self.withdraw_outdated();
         self.detect_nat();
+        let is_point = |address: &Multiaddr| discovery::split_peer(address.clone()).1 == Some(peer);
+        if (newly || is_outsider) && self.config.rendezvous.iter().any(is_point) {
+            self.rendezvous_at(peer);
+        }
         if newly {
             self.to_roster.send(RosterEvent::Connected { peer: key });
             self.to_services.send(ServicesEvent::Connected { peer: key });
             self.notify_access(AccessEvent::Linked { peer: key });
             for topic in topics {
                 self.to_topics.send(TopicsEvent::Neighbour { topic, peer: key });
-            }
-            if self
-                .config
-                .rendezvous
-                .iter()
-                .any(|a| discovery::split_peer(a.clone()).1 == Some(peer))
-            {
-                self.rendezvous_at(peer);
             }
         }
     }

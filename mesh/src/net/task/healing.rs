@@ -17,6 +17,8 @@ pub struct Missing {
     /// The former members that this node was connected to within a day, and that went without
     /// farewell. After a restart, those that said farewell count too.
     pub members: Vec<PeerId>,
+    /// The seeds and former members that have answered without the secret of this private mesh.
+    pub outsiders: Vec<PeerId>,
 }
 
 impl Network {
@@ -48,6 +50,7 @@ impl Network {
         Missing {
             seeds: seeds.into_iter().flat_map(|(_, dial)| addresses(dial)).collect(),
             members,
+            outsiders: self.estranged(),
         }
     }
 }

@@ -15,6 +15,7 @@ impl Network {
             return;
         }
         self.next_tick = now + TICK;
+        self.close_outdated();
         self.ping_quiet(now);
         self.close_unresponsive(now);
         self.close_duplicates(now);
@@ -29,7 +30,7 @@ impl Network {
         self.republish();
         if now >= self.next_discovery {
             // An isolated node queries more often.
-            let alone = self.peers.is_empty();
+            let alone = self.is_alone();
             self.next_discovery =
                 now + if alone { DISCOVERY_INTERVAL / 10 } else { DISCOVERY_INTERVAL };
             self.discover();
@@ -80,14 +81,28 @@ impl Network {
     /// that may still return. Adds all entries while this node has no connections, and admin nodes
     /// while its membership needs renewal.
     fn restore_candidates(&mut self) {
-        let wanted = self.admission.as_ref().map(Admission::wanted_admins).unwrap_or_default();
-        let wanted: BTreeSet<PeerId> = wanted.iter().map(peer_id).collect();
+        let admins = self.wanted_admins();
+        let is_alone = self.is_alone();
+        if is_alone {
+            self.on_introduced(self.introduced.clone());
+        }
         for (peer, address) in self.address_book.entries() {
-            if self.peers.is_empty() || wanted.contains(&peer) {
+            if is_alone || admins.contains(&peer) {
                 self.planner.contacts_mut().add_address(peer, address);
             }
         }
-        self.planner.contacts_mut().set_required(wanted);
+        self.require_peers();
+    }
+
+    fn wanted_admins(&self) -> BTreeSet<PeerId> {
+        self.admission.iter().flat_map(Admission::wanted_admins).map(|key| peer_id(&key)).collect()
+    }
+
+    /// Has the planner stay connected to the needed admin nodes and outsiders.
+    pub(super) fn require_peers(&mut self) {
+        let mut required = self.wanted_admins();
+        required.extend(self.wanted.peers.values().flatten());
+        self.planner.contacts_mut().set_required(required);
     }
 
     /// Registers at a rendezvous node and queries it for peers.

@@ -95,7 +95,8 @@ impl Network {
 
     fn advertise(&mut self, now: Time) {
         for (layer, interests) in &self.advertising.layers {
-            let partners = self.planner.partners(interests.keys());
+            let mut partners = self.planner.partners(interests.keys());
+            partners.extend(self.outside_partners(|subject| interests.contains_key(subject)));
             layer.partners.send_if_modified(|old| std::mem::replace(old, partners) != *old);
         }
         if self.advertising.are_tags_new && now >= self.advertising.next {

@@ -58,7 +58,7 @@ impl Network {
 
     /// Asks the connected peers for further ones, unless the roster has members.
     pub(super) fn bootstrap_if_alone(&mut self) {
-        if self.planner.members() == 0 && !self.peers.is_empty() {
+        if self.planner.members() == 0 && !self.is_alone() {
             let _ = self.swarm.behaviour_mut().kad.bootstrap();
         }
     }

@@ -111,6 +111,8 @@ pub(crate) enum Query {
     CircuitLimits(oneshot::Sender<BTreeMap<PeerId, CircuitLimits>>),
     Reservations(oneshot::Sender<BTreeMap<PeerId, Reservation>>),
     Missing(oneshot::Sender<Missing>),
+    /// Asks for the addresses of this machine at which the node listens, the farthest-reaching first.
+    Listeners(oneshot::Sender<Vec<Multiaddr>>),
 }
 
 impl Network {
@@ -119,6 +121,12 @@ impl Network {
             Query::Status(reply) => drop(reply.send(self.status())),
             Query::Reservations(reply) => _ = reply.send(self.relays.reservations()),
             Query::Missing(reply) => _ = reply.send(self.missing()),
+            Query::Listeners(reply) => {
+                let direct = self.swarm.listeners().filter(|own| !discovery::is_relayed(own));
+                let mut addresses: Vec<Multiaddr> = direct.cloned().collect();
+                addresses.sort_by_key(|address| std::cmp::Reverse(discovery::scope(address)));
+                drop(reply.send(addresses));
+            }
             Query::CircuitLimits(reply) => {
                 let mut limits = self.circuit_limits.clone();
                 limits.retain(|relay, _| self.peers.contains_key(relay));

@@ -73,7 +73,9 @@ pub struct Contacts<P, A> {
     /// The seeds that were given as addresses, and those resolved from each DNS name.
     given: BTreeSet<SeedAddress<P, A>>,
     resolved: BTreeMap<A, Vec<SeedAddress<P, A>>>,
+    /// The connected peers, apart from the outsiders.
     connected: BTreeSet<P>,
+    outsiders: BTreeSet<P>,
     dialing: BTreeSet<P>,
     banned: BTreeSet<P>,
     required: BTreeSet<P>,
@@ -147,6 +149,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Contacts<P, A> {
             given: BTreeSet::new(),
             resolved: BTreeMap::new(),
             connected: BTreeSet::new(),
+            outsiders: BTreeSet::new(),
             dialing: BTreeSet::new(),
             banned: BTreeSet::new(),
             required: BTreeSet::new(),
@@ -281,8 +284,22 @@ impl<P: Copy + Ord, A: Clone + Ord> Contacts<P, A> {
         self.dialing.remove(&peer)
     }
 
+    pub(super) fn on_outsider(&mut self, peer: P) {
+        self.connected.remove(&peer);
+        self.outsiders.insert(peer);
+    }
+
+    pub(super) fn is_outsider(&self, peer: &P) -> bool {
+        self.outsiders.contains(peer)
+    }
+
+    fn is_connected(&self, peer: &P) -> bool {
+        self.connected.contains(peer) || self.outsiders.contains(peer)
+    }
+
     pub(super) fn on_disconnected(&mut self, now: Time, peer: P, was_refused: bool) {
         self.connected.remove(&peer);
+        self.outsiders.remove(&peer);
         match self.known.get_mut(&peer) {
             Some(contact) if was_refused => contact.backoff.fail(now, self.max_wait, &mut self.rng),
             _ => self.retry(&peer),
@@ -400,7 +417,9 @@ impl<P: Copy + Ord, A: Clone + Ord> Contacts<P, A> {
             dials.extend(self.start(now, strangers, room.min(free)));
         }
         for (address, seed) in &mut self.seeds {
-            let is_missing = |peer| (needs_seeds || room > 0) && !self.connected.contains(&peer);
+            let is_connected =
+                |peer| self.connected.contains(&peer) || self.outsiders.contains(&peer);
+            let is_missing = |peer| (needs_seeds || room > 0) && !is_connected(peer);
             if seed.peer.is_none_or(is_missing) && seed.backoff.has_elapsed(now, needs_seeds) {
                 seed.backoff.fail(now, self.max_wait, &mut self.rng);
                 dials.push(Dial::Address(address.clone()));
@@ -414,7 +433,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Contacts<P, A> {
         let is_isolated = self.connected.is_empty();
         let mut ready = Vec::new();
         for (peer, contact) in peers.iter().filter_map(|peer| self.known.get_key_value(peer)) {
-            let is_idle = !self.connected.contains(peer) && !self.dialing.contains(peer);
+            let is_idle = !self.is_connected(peer) && !self.dialing.contains(peer);
             let is_allowed = !self.banned.contains(peer) && !contact.addresses.is_empty();
             let is_needed = (is_isolated || self.is_cut_off) && !contact.seeded.is_empty();
             let is_due = contact.deferred_until <= now
@@ -433,7 +452,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Contacts<P, A> {
 
     fn evict_one(&mut self) {
         let rank = |(peer, contact): &(&P, &Contact<P, A>)| {
-            (contact.seeded.is_empty() && !self.connected.contains(peer), contact.backoff.failures)
+            (contact.seeded.is_empty() && !self.is_connected(peer), contact.backoff.failures)
         };
         if let Some(peer) = self.known.iter().max_by_key(rank).map(|(peer, _)| *peer) {
             self.named_seeds.remove(&peer);

@@ -23,8 +23,14 @@ impl Subject {
         Self(u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
     }
 
-    pub(super) const fn secret(number: u64) -> Self {
+    /// The inverse of [`number`](Self::number).
+    pub const fn from_number(number: u64) -> Self {
         Self(number)
+    }
+
+    /// Returns the number by which participants name the subject to each other.
+    pub const fn number(self) -> u64 {
+        self.0
     }
 
     /// Returns the tag by which a node advertises the subject. Without the subject's id, nobody can

@@ -1,0 +1,228 @@
+//! The choice of a node's mesh, from its settings and its data folder.
+//!
+//! | question | the first of these that has an answer |
+//! |---|---|
+//! | which name | the settings; the folder's record; `aether` |
+//! | open or private | `open` in the settings; private if they have a secret; the record, if it is of the same mesh; open if they have a name; private |
+//! | which secret | the settings' secret; their file; the record's secret; the folder's own file; the account's file; a temporary one |
+//!
+//! The explicit name `aether` opens a private mesh of that name. A folder without a record keeps
+//! the peers that it remembers.
+//!
+//! The files are the truth: a running node reads them again, since other processes change them.
+
+use std::path::{Path, PathBuf};
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::{
+    JoinError, SecretError,
+    record::Record,
+    secret_file::{self, SecretFile},
+};
+use crate::{
+    config::{Config, DEFAULT_MESH},
+    gate::{Secret, Terms},
+};
+
+/// What a node's settings say about its mesh.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Choice {
+    name: Option<String>,
+    open: Option<bool>,
+    secret: Option<Secret>,
+    secret_file: Option<PathBuf>,
+    data: Option<PathBuf>,
+    account_file: Option<PathBuf>,
+    /// The secret of a node that has nowhere to store one.
+    temporary: Option<Secret>,
+}
+
+/// The mesh of a node.
+#[derive(Debug)]
+pub(crate) struct Chosen {
+    pub(crate) name: String,
+    /// `None` for an open mesh without a secret.
+    pub(crate) terms: Option<Terms>,
+    /// The members through which the machine has joined.
+    pub(crate) members: Vec<Multiaddr>,
+}
+
+impl Choice {
+    pub(crate) fn new(config: &Config) -> Self {
+        let name = config.genesis.name();
+        Self {
+            name: (config.is_named || name != DEFAULT_MESH).then(|| name.to_owned()),
+            open: config.open,
+            secret: config.secret.clone(),
+            secret_file: config.secret_file.clone(),
+            data: config.data.clone(),
+            account_file: secret_file::of_account(),
+            temporary: Some(SecretFile::random().secret),
+        }
+    }
+
+    fn stored(&self) -> Result<Option<Record>, SecretError> {
+        self.data.as_deref().map_or(Ok(None), Record::load)
+    }
+
+    fn store(&self, record: &Record) -> Result<(), SecretError> {
+        self.data.as_deref().map_or(Ok(()), |data| record.save(data))
+    }
+
+    /// Returns the record that follows from the settings and the stored one.
+    fn decide(&self, stored: Option<&Record>) -> Record {
+        let stored_name = stored.map(|record| record.name.as_str());
+        let name = self.name.as_deref().or(stored_name).unwrap_or(DEFAULT_MESH);
+        let stored = stored.filter(|record| record.name == name);
+        let mut record = stored.cloned().unwrap_or_else(|| Record::private(name));
+        record.is_open = match (self.open, &self.name) {
+            (Some(is_open), _) => is_open,
+            _ if self.secret.is_some() || self.secret_file.is_some() => false,
+            (None, Some(name)) => name == DEFAULT_MESH || stored.is_none_or(|old| old.is_open),
+            (None, None) => record.is_open,
+        };
+        match self.secret.as_ref().map(Secret::text) {
+            Some(secret) if record.given.as_deref() != Some(secret) => {
+                record.previous = record.given.replace(secret.to_owned());
+            }
+            None if self.secret_file.is_some() => (record.given, record.previous) = (None, None),
+            _ => {}
+        }
+        record
+    }
+
+    /// Chooses the mesh at a node's start, and records it. `remembered` gives the folder's peers.
+    pub(crate) fn start(
+        &mut self,
+        remembered: impl FnOnce() -> Vec<PeerId>,
+    ) -> Result<Chosen, SecretError> {
+        let stored = self.stored()?;
+        let mut record = self.decide(stored.as_ref());
+        if stored.is_none() && !record.is_open {
+            record.kept = remembered().iter().map(|peer| peer.to_bytes().into()).collect();
+        }
+        if !record.is_open && record.given.is_none() || self.secret_file.is_some() {
+            self.create_file()?;
+        }
+        if stored.as_ref() != Some(&record) {
+            self.store(&record)?;
+        }
+        self.chosen(record)
+    }
+
+    /// Makes sure that there is a file with a secret, if there is a place for one.
+    fn create_file(&mut self) -> Result<(), SecretError> {
+        let Some(file) = self.file() else { return Ok(()) };
+        match SecretFile::load_or_create(&file) {
+            Err(error @ SecretError::File { .. }) if Some(&file) == self.account_file.as_ref() => {
+                tracing::info!(%error, "the home folder is unusable: this node has its own secret");
+                self.account_file = None;
+                self.create_file()
+            }
+            result => result.map(drop),
+        }
+    }
+
+    fn file(&self) -> Option<PathBuf> {
+        let own = self.data.as_deref().map(secret_file::of_folder);
+        let existing = own.clone().filter(|own| own.exists());
+        self.secret_file.clone().or(existing).or_else(|| self.account_file.clone()).or(own)
+    }
+
+    /// Reads the files again. Returns `None` if the folder's record is gone.
+    pub(crate) fn reload(&self) -> Result<Option<Chosen>, SecretError> {
+        let stored = self.stored()?;
+        if stored.is_none() && self.data.is_some() {
+            return Ok(None);
+        }
+        self.chosen(self.decide(stored.as_ref())).map(Some)
+    }
+
+    fn chosen(&self, record: Record) -> Result<Chosen, SecretError> {
+        let file = match (&record.given, self.file()) {
+            (Some(given), _) => Some(SecretFile::new(Secret::new(given))),
+            (None, _) if record.is_open && self.secret_file.is_none() => None,
+            (None, Some(path)) => Some(SecretFile::load(&path)?),
+            (None, None) => self.temporary.clone().map(SecretFile::new),
+        };
+        let terms = file.as_ref().map(|file| Terms {
+            secret: file.secret.clone(),
+            previous: record.previous.as_deref().map(Secret::new),
+            kept: record.kept.iter().filter_map(|peer| PeerId::from_bytes(peer).ok()).collect(),
+            is_open: record.is_open,
+        });
+        let members = file.map(|file| file.members).unwrap_or_default();
+        Ok(Chosen { name: record.name, terms, members })
+    }
+
+    fn edit(&self, change: impl FnOnce(&mut Record)) -> Result<(), SecretError> {
+        let mut record = self.decide(self.stored()?.as_ref());
+        change(&mut record);
+        self.store(&record)
+    }
+
+    /// Stops admitting peers by their keys.
+    pub(crate) fn forget_kept(&self) -> Result<(), SecretError> {
+        self.edit(|record| record.kept.clear())
+    }
+
+    /// Admits only by the current secret from now on.
+    pub(crate) fn close(&self) -> Result<(), SecretError> {
+        self.edit(|record| (record.kept, record.previous) = (Vec::new(), None))
+    }
+
+    /// Replaces the secret by a random one, and closes the mesh.
+    pub(crate) fn rekey(&mut self) -> Result<(), SecretError> {
+        if self.decide(self.stored()?.as_ref()).given.is_some() {
+            return Err(SecretError::Given);
+        }
+        self.close()?;
+        let new = SecretFile::random();
+        self.temporary = Some(new.secret.clone());
+        self.file().map_or(Ok(()), |path| new.save(&path))
+    }
+
+    /// Returns the file for the secret of a mesh that is to be joined, if nothing is in the way.
+    /// The account's secret is for the default mesh alone.
+    pub(crate) fn prepare_join(&mut self, name: &str) -> Result<PathBuf, JoinError> {
+        let conflict = |why: &str| JoinError::Conflict { name: name.into(), why: why.into() };
+        let joined = self.decide(Some(&Record::private(name)));
+        if self.secret.is_some() {
+            return Err(conflict(
+                "the settings have a secret of their own, such as cluster.secret",
+            ));
+        } else if joined.name != name || joined.is_open {
+            return Err(conflict("the settings choose another mesh: unset mesh and access.open"));
+        }
+        if name != DEFAULT_MESH && self.secret_file.is_none() {
+            self.account_file = None;
+        } else {
+            self.create_file()?;
+        }
+        self.stored()?;
+        self.file().ok_or_else(|| conflict("there is no place for its secret: set a data folder"))
+    }
+
+    /// Stores a mesh's secret in `file`. Returns whether a running node must restart to use it.
+    pub(crate) fn join(
+        &self,
+        name: &str,
+        file: &Path,
+        secret: Secret,
+        members: Vec<Multiaddr>,
+    ) -> Result<bool, SecretError> {
+        SecretFile { secret, members }.save(file)?;
+        let stored = self.stored()?;
+        let same = stored.as_ref().filter(|record| record.name == name && !record.is_open);
+        // A folder of an earlier release keeps its peers at its next start, unless it has a record.
+        if stored.is_some() || name != DEFAULT_MESH {
+            let kept = same.map(|record| record.kept.clone()).unwrap_or_default();
+            self.store(&Record { kept, ..Record::private(name) })?;
+        }
+        Ok(stored.is_some() && same.is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests;
