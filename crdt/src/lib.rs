@@ -106,6 +106,9 @@ mod replication;
 mod spaces;
 
 #[cfg(feature = "net")]
+#[doc(hidden)]
+pub use self::replication::serve_streams;
+#[cfg(feature = "net")]
 pub use self::{
     attachments::{
         Attachment, AttachmentConfig, AttachmentContent, AttachmentError, AttachmentStatus,

@@ -7,6 +7,7 @@
 //! | words.rs, code.rs | what people write down and send each other |
 //! | folder.rs, service.rs | what a node remembers |
 //! | calls.rs, serving.rs | requests between nodes |
+//! | contacts.rs | finding a person's nodes, in whichever private mesh they are |
 //! | catching_up.rs, expelling.rs | expelling a lost device without losing its writes |
 //! | introductions.rs | the names of authors, in any kind of space |
 //! | tending.rs | the task that makes spaces follow the cards |
@@ -22,6 +23,8 @@ mod cards;
 mod catching_up;
 #[cfg(feature = "net")]
 mod code;
+#[cfg(feature = "net")]
+mod contacts;
 #[cfg(feature = "net")]
 mod error;
 #[cfg(feature = "net")]

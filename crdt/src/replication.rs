@@ -6,9 +6,13 @@ mod changed;
 #[cfg(feature = "net")]
 mod deflate;
 #[cfg(feature = "net")]
+mod errand;
+#[cfg(feature = "net")]
 mod error;
 #[cfg(feature = "net")]
 mod handle;
+#[cfg(feature = "net")]
+mod inbound;
 #[cfg(feature = "net")]
 mod link;
 #[cfg(feature = "net")]
@@ -40,16 +44,18 @@ mod ticket;
 #[cfg(feature = "net")]
 pub(crate) use self::{
     changed::ChangedSpaces,
+    errand::Errand,
     handle::{DriverHandle, LOAD_BUDGET_MIB},
     link::tag,
     request::{Request, SpaceEvent, SpaceShared, Writer, Written},
     storage::{FeedTable, SpaceSnapshot, SpaceStore},
-    task::{PartitionRequest, PresenceRequest, is_visible, owner_key, wall},
+    task::{PartitionRequest, PresenceRequest, is_visible, owner_key, subject_of, wall},
     task_set::{EventSource, TaskSet},
 };
 #[cfg(feature = "net")]
 pub use self::{
     error::OpenError,
+    inbound::serve_streams,
     proto::replica::{SyncError, SyncPeer},
     request::WriteFailed,
     space::{ChangeAccessError, Space},

@@ -31,6 +31,7 @@ use crate::{
     people::{People, PeopleError},
     replication::{
         DriverHandle, OpenError, Request, Space, SpaceShared, StartError, Ticket, owner_key,
+        subject_of,
     },
 };
 
@@ -185,7 +186,12 @@ impl Spaces {
     /// Joins a space, optionally as the control space of a partitioned map.
     async fn join_with(&self, ticket: &Ticket, is_map: bool) -> Result<Space, OpenError> {
         ticket.check_mesh(&self.driver.node.config().genesis)?;
-        self.driver.node.dial_all(ticket.seeds().to_vec()).await.map_err(|_| OpenError::Closed)?;
+        let share = self.driver.node.share(subject_of(&ticket.genesis().space_id()));
+        let dialed = match is_map {
+            true => self.driver.node.dial_all(ticket.seeds().to_vec()).await,
+            false => share.dial(ticket.seeds().to_vec()).await,
+        };
+        dialed.map_err(|_| OpenError::Closed)?;
         let space = self.open_with(ticket.genesis().clone(), is_map).await?;
         if ticket.genesis().mode() != Mode::Open {
             // The issuer may have a grant for this node that no other replica has yet.

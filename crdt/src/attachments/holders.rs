@@ -43,7 +43,7 @@ pub(super) async fn own_keepers(space: &Space) -> BTreeSet<PeerId> {
 
 impl Files {
     async fn ask(&self, peer: PeerId, request: &Request) -> Option<(PeerId, Vec<u8>)> {
-        let mut stream = self.node.open_stream(peer, STREAM).await.ok()?;
+        let mut stream = self.node.open_shared_stream(peer, STREAM).await.ok()?;
         if !self.members().may_read(peer).await {
             return None;
         }

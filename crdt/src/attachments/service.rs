@@ -70,6 +70,8 @@ pub(crate) struct Service {
     pub(super) searches: Semaphore,
     pub(super) downloads: Semaphore,
     pub(super) served: Semaphore,
+    /// Outsiders get at most half of `served`.
+    pub(super) served_to_outsiders: Semaphore,
     pub(super) answers: Semaphore,
     pub(super) verifying: Semaphore,
     spaces: Mutex<BTreeMap<SpaceId, Arc<Followed>>>,
@@ -90,11 +92,10 @@ impl Service {
         spaces: BTreeSet<SpaceId>,
     ) -> Result<(), StartError> {
         let node = driver.node.beside();
-        let incoming =
-            node.accept_streams_when_free(STREAM).await.map_err(|error| match error {
-                AcceptError::Taken { .. } => StartError::Taken,
-                _ => StartError::Closed,
-            })?;
+        let incoming = node.accept_shared_streams(STREAM).await.map_err(|error| match error {
+            AcceptError::Taken { .. } => StartError::Taken,
+            _ => StartError::Closed,
+        })?;
         // Without a data folder, the store's folder is temporary, and takes the files with it.
         let data = node.config().data.as_deref().unwrap_or_else(|| node.store().path());
         let ledger =
@@ -109,6 +110,7 @@ impl Service {
             searches: Semaphore::new(16),
             downloads: Semaphore::new(8),
             served: Semaphore::new(node.config().blobs.serve.max_streams),
+            served_to_outsiders: Semaphore::new(node.config().blobs.serve.max_streams.div_ceil(2)),
             answers: Semaphore::new(4),
             verifying: Semaphore::new(2),
             spaces: Mutex::default(),

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use aether_mesh::{Incoming, Node, Stream};
-use aether_task::JoinSet;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     time::{sleep, timeout},
@@ -17,20 +16,16 @@ use super::{
     proto::{Holding, Request},
     service::Service,
 };
+use crate::replication::serve_streams;
 
 /// Maximum number of inbound streams. The mesh limits those of each peer.
 const MAX_STREAMS: usize = 1024;
 /// Minimum interval between two checks of a peer's role during a transfer.
 const RECHECK: Duration = Duration::from_millis(100);
 
-pub(super) async fn accept(service: Arc<Service>, node: Node, mut incoming: Incoming) {
-    let mut tasks = JoinSet::new();
-    while let Some(stream) = incoming.next().await {
-        while tasks.try_join_next().is_some() {}
-        if tasks.len() < MAX_STREAMS {
-            tasks.spawn(serve(node.clone(), service.clone(), stream));
-        }
-    }
+pub(super) async fn accept(service: Arc<Service>, node: Node, incoming: Incoming) {
+    let serve = |stream| serve(node.clone(), service.clone(), stream);
+    serve_streams(node.clone(), incoming, MAX_STREAMS, serve).await;
 }
 
 async fn read_request(stream: &mut Stream) -> Option<Request> {
@@ -46,7 +41,8 @@ async fn serve(node: Node, service: Arc<Service>, mut stream: Stream) -> Option<
     let mut events = files.space().events.subscribe();
     let peer = stream.peer();
     let members = files.members();
-    if !members.may_read(peer).await {
+    let is_barred = files.space().is_map && files.node.is_outsider(&peer);
+    if is_barred || !members.may_read(peer).await {
         return None;
     }
     let expelled = async {
@@ -71,6 +67,10 @@ async fn serve(node: Node, service: Arc<Service>, mut stream: Stream) -> Option<
 async fn send_file(files: &Files, stream: Stream) -> Option<()> {
     // A space without files gets no folder.
     files.disk().ledger().ids(files.id()).next()?;
+    let _outsiders_permit = match files.node.is_outsider(&stream.peer()) {
+        true => Some(timeout(PATIENCE, files.service.served_to_outsiders.acquire()).await.ok()?),
+        false => None,
+    };
     let _permit = timeout(PATIENCE, files.service.served.acquire()).await.ok()?;
     let folder = files.blocking(|files| files.disk().folder(files.space())).await.ok()?;
     files.transfers(&folder).serve(stream).await;

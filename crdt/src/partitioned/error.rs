@@ -65,6 +65,15 @@ pub enum PartitionError {
         "the ticket is not for a partitioned map: its space is not writable by all ticket holders"
     )]
     Mode,
+    /// The ticket was made in another private mesh.
+    #[error(
+        "the ticket is from node {issuer} of another private mesh, and a partitioned map works \
+         only within one: run `aether mesh invite` there, and `aether join` here"
+    )]
+    OtherMesh {
+        /// The node that made the ticket.
+        issuer: aether_mesh::PeerId,
+    },
     /// The space isn't a partitioned map on this node.
     #[error("space {name:?} is not a partitioned map on this node; join the map with its ticket")]
     NotPartitioned {

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use aether_core::{Domain, Hash, PublicKey};
-use aether_mesh::identity::{self, peer_id};
+use aether_mesh::identity::peer_id;
 use aether_task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -14,7 +14,7 @@ use super::{
     handle::People,
     proto::{MAX_MESSAGE, Profile, Reply, Request},
 };
-use crate::replication::OpenError;
+use crate::replication::Errand;
 
 /// The name of the streams.
 pub(super) const STREAM: &str = "people/1";
@@ -32,7 +32,7 @@ pub(super) fn alias(person: &PublicKey, receiver: &PublicKey) -> Hash {
 impl People {
     pub(super) async fn call(&self, node: PublicKey, request: &Request) -> Result<Reply> {
         let call = async {
-            let stream = self.driver.node.open_stream(peer_id(&node), STREAM).await.ok()?;
+            let stream = self.driver.node.open_shared_stream(peer_id(&node), STREAM).await.ok()?;
             let (mut writer, mut reader) = stream.into_frames(MAX_MESSAGE);
             writer.send(request.encode().into()).await.ok()?;
             let reply = reader.next().await.ok()??;
@@ -47,7 +47,7 @@ impl People {
 
     /// Dials the node that made a code, and calls it. Such a request may be repeated.
     pub(super) async fn call_issuer(&self, code: &Code, request: &Request) -> Result<Reply> {
-        self.driver.node.dial_all(code.addresses.clone()).await.map_err(|_| OpenError::Closed)?;
+        let _errand = Errand::dial(&self.driver.node, code.addresses.clone()).await?;
         let calling = async {
             loop {
                 match self.call(code.issuer, request).await {
@@ -58,13 +58,6 @@ impl People {
         };
         let unreachable = PeopleError::Unreachable(peer_id(&code.issuer));
         timeout(PATIENCE, calling).await.unwrap_or(Err(unreachable))
-    }
-
-    /// Returns the other members of the mesh that are running.
-    pub(super) async fn online(&self) -> Result<Vec<PublicKey>> {
-        let members = self.driver.node.members().await.map_err(|_| OpenError::Closed)?;
-        let keys = members.iter().filter_map(|member| identity::public_key(&member.peer));
-        Ok(keys.filter(|key| *key != self.node_key()).collect())
     }
 
     /// Returns as much of a profile as a node may see: a removed one learns only of its removal.
@@ -87,7 +80,9 @@ impl People {
             }
             Ok(())
         };
-        self.update(person, merge).await
+        let known = self.update(person, merge).await?;
+        self.accept_contact(&known.profile.card, node);
+        Ok(known)
     }
 
     /// Merges profiles with one of a person's nodes.

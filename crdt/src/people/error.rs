@@ -55,7 +55,7 @@ pub enum PeopleError {
     /// No reachable node knows the person.
     #[error(
         "no reachable node knows the person of these words: check them, and give the address of a \
-         running keeper or device in the same mesh"
+         running keeper or device"
     )]
     UnknownPerson,
     /// There is no such node, person, space or invite.

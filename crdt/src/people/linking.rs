@@ -70,6 +70,7 @@ impl People {
             }
             _ => return Err(PeopleError::Unreachable(peer_id(&code.issuer))),
         };
+        self.add_contacts(&known.profile.card, &code.addresses).await?;
         self.follow_list(&known).await?;
         let spaces = self.spaces_of(&known).await?;
         let issuer = [code.issuer];

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     log::proto::{id::SpaceId, space::Genesis},
-    replication::{OpenError, ProblemKind, Space},
+    replication::{Errand, ProblemKind, Space},
 };
 
 /// Number of nodes that are asked for a person at a time.
@@ -118,7 +118,7 @@ impl People {
     }
 
     /// Makes this node a device of the words' person, and brings back their spaces from a keeper or
-    /// another device. `addresses` are needed unless this node is connected to that one's mesh.
+    /// another device. `addresses` are needed unless that one is a member of this node's mesh.
     /// Without them it also recovers from the spaces that this node has imported or joined.
     ///
     /// It waits while entries arrive, and may be called again, also on any other device, to finish
@@ -133,19 +133,19 @@ impl People {
         let person = key.public();
         self.check_free(person, NodeKind::Device)?;
         let has_addresses = !addresses.is_empty();
-        self.driver.node.dial_all(addresses).await.map_err(|_| OpenError::Closed)?;
+        let errand = Errand::dial(&self.driver.node, addresses.clone()).await?;
         if self.known(&person).is_err() {
             let card = self.with_this_device(Card::blank(person), &key, device_name)?;
             let profile = match self.profile_from_spaces(&key, card.clone()).await? {
                 Some(profile) if !has_addresses => profile,
-                _ => timeout(PATIENCE, self.find_profile(card))
+                _ => timeout(PATIENCE, self.find_profile(card, &errand))
                     .await
                     .map_err(|_| PeopleError::UnknownPerson)??,
             };
             self.adopt(profile, NodeKind::Device).await?;
         }
         self.exchange_with_all(person).await?;
-        self.own()?;
+        self.add_contacts(&self.own()?.profile.card, &addresses).await?;
         let known = self.update(person, Self::vouch_for_all).await?;
         self.follow_list(&known).await?;
         // Only with the owner's grant does a keeper send anything.
@@ -187,12 +187,14 @@ impl People {
         Ok(Some(profile).filter(|profile| !profile.card.name().is_empty()))
     }
 
-    /// Asks the members of the mesh until one has the profile of a card's person.
-    async fn find_profile(&self, card: Card) -> Result<Profile> {
+    /// Asks the members of the mesh and the dialed nodes, until one has the profile of a card's
+    /// person.
+    async fn find_profile(&self, card: Card, dialed: &Errand) -> Result<Profile> {
         let person = card.person();
         let exchange = &Request::Exchange(Profile::new(card));
         loop {
-            let asking = stream::iter(self.online().await?).map(|node| async move {
+            let nodes = self.members_and(dialed.reached().await).await?;
+            let asking = stream::iter(nodes).map(|node| async move {
                 let knows = Request::Knows(alias(&person, &node));
                 timeout(ASK_TIMEOUT, self.call(node, &knows))
                     .await

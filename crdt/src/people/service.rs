@@ -7,7 +7,7 @@ use std::{
 };
 
 use aether_core::{Hash, PublicKey};
-use aether_mesh::AcceptError;
+use aether_mesh::{AcceptError, Share};
 use aether_task::{Spawn as _, spawn_blocking};
 
 use super::{
@@ -36,6 +36,8 @@ struct Service {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) people: BTreeMap<PublicKey, Arc<Known>>,
+    /// In a private mesh, the contacts of the people whose node this is.
+    pub(super) shares: BTreeMap<PublicKey, Share>,
     pub(super) invites: Invites,
     /// The link codes, by the hashes of their secrets. A restart voids them.
     pub(super) links: BTreeMap<Hash, OpenLink>,
@@ -54,11 +56,10 @@ impl People {
     /// Reads the folder, and starts the tasks. They keep the driver running only while they work.
     pub(crate) async fn start(driver: &Arc<DriverHandle>) -> std::result::Result<(), StartError> {
         let node = driver.node.beside();
-        let incoming =
-            node.accept_streams_when_free(STREAM).await.map_err(|error| match error {
-                AcceptError::Taken { .. } => StartError::Taken,
-                _ => StartError::Closed,
-            })?;
+        let incoming = node.accept_shared_streams(STREAM).await.map_err(|error| match error {
+            AcceptError::Taken { .. } => StartError::Taken,
+            _ => StartError::Closed,
+        })?;
         // Without a data folder, the store's folder is temporary, and takes the files with it.
         let data = node.config().data.as_deref().unwrap_or_else(|| node.store().path());
         let folder = Folder::in_data(data);
@@ -66,10 +67,13 @@ impl People {
         let ((people, damaged), invites, folder) = read.await.map_err(|_| StartError::Closed)?;
         let people = people.into_iter().map(|known| (known.profile.card.person(), Arc::new(known)));
         let state = State { people: people.collect(), invites, damaged, ..State::default() };
+        let persons: Vec<_> = state.people.keys().copied().collect();
         let stopped = driver.dropped.clone();
         let service = Service { folder: folder.into(), state: state.into() };
         driver.people.set(Box::new(service)).map_err(|_| StartError::Taken)?;
-        let serving = serving::accept(Arc::downgrade(driver), incoming);
+        let people = Self::new(Arc::clone(driver));
+        persons.into_iter().for_each(|person| people.review_contacts(person));
+        let serving = serving::accept(Arc::downgrade(driver), node.clone(), incoming);
         let tending = Box::pin(tending::run(Arc::downgrade(driver), Arc::clone(&driver.changed)));
         driver.runtime.spawn_task(async move {
             tokio::select! {
@@ -154,6 +158,7 @@ impl People {
             folder.put_person(&known).map_err(PeopleError::Disk)?;
             let known = Arc::new(known);
             people.state().people.insert(person, Arc::clone(&known));
+            people.review_contacts(person);
             people.state().damaged.retain(|path| *path != folder.path_of(&person));
             let is_new = |space: &SpaceId| {
                 known.profile.card != before.profile.card || !before.profile.has(space)
@@ -172,6 +177,7 @@ impl People {
         let delete = move |people: &Self, folder: &Folder| {
             folder.delete_person(&person).map_err(PeopleError::Disk)?;
             people.state().people.remove(&person);
+            people.review_contacts(person);
             Ok(())
         };
         self.exclusively(delete).await

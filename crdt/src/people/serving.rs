@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 
 use aether_core::PublicKey;
-use aether_mesh::{Incoming, Stream, identity};
-use aether_task::{JoinSet, spawn_blocking};
+use aether_mesh::{Incoming, Node, Stream, identity};
+use aether_task::spawn_blocking;
 use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
@@ -13,21 +13,20 @@ use super::{
     handle::People,
     proto::{MAX_MESSAGE, Reply, Request},
 };
-use crate::replication::DriverHandle;
+use crate::replication::{DriverHandle, serve_streams};
 
 /// Maximum number of inbound streams. The mesh limits those of each peer.
 const MAX_STREAMS: usize = 128;
 
-pub(super) async fn accept(driver: Weak<DriverHandle>, mut incoming: Incoming) {
-    let mut tasks = JoinSet::new();
-    // Anybody can send signatures to verify, so they get one thread.
-    let decoding = Arc::new(Semaphore::new(1));
-    while let Some(stream) = incoming.next().await {
-        while tasks.try_join_next().is_some() {}
-        if tasks.len() < MAX_STREAMS {
-            tasks.spawn(serve(driver.clone(), Arc::clone(&decoding), stream));
-        }
-    }
+pub(super) async fn accept(driver: Weak<DriverHandle>, node: Node, incoming: Incoming) {
+    // Anybody can send signatures to verify, so members get one thread, and outsiders another.
+    let of_members = Arc::new(Semaphore::new(1));
+    let of_outsiders = Arc::new(Semaphore::new(1));
+    let serve = |stream: Stream| {
+        let decoding = if node.is_outsider(&stream.peer()) { &of_outsiders } else { &of_members };
+        serve(driver.clone(), Arc::clone(decoding), stream)
+    };
+    serve_streams(node.clone(), incoming, MAX_STREAMS, serve).await;
 }
 
 async fn serve(driver: Weak<DriverHandle>, decoding: Arc<Semaphore>, stream: Stream) -> Option<()> {
@@ -46,6 +45,10 @@ async fn serve(driver: Weak<DriverHandle>, decoding: Arc<Semaphore>, stream: Str
 
 async fn answer(people: People, sender: PublicKey, request: Request) -> Result<Reply> {
     match request {
+        // An outsider learns whose node this is only by showing that it is one of theirs too.
+        Request::Knows(_) if people.driver.node.is_outsider(&identity::peer_id(&sender)) => {
+            Ok(Reply::Done)
+        }
         Request::Knows(asked) => {
             let mut persons = people.current().into_iter().map(|known| known.profile.card.person());
             let knows = persons.any(|person| alias(&person, &people.node_key()) == asked);

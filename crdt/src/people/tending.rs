@@ -22,7 +22,9 @@ use super::{
 };
 use crate::{
     log::proto::id::SpaceId,
-    replication::{ChangedSpaces, DriverHandle, OpenError, Space, proto::replica::Replica, wall},
+    replication::{
+        ChangedSpaces, DriverHandle, OpenError, Request, Space, proto::replica::Replica, wall,
+    },
 };
 
 const INPUTS: Domain = Domain::new("aether 2027-01 tended space v1");
@@ -220,6 +222,8 @@ async fn note_owners(space: &Space, ours: &[Card]) -> Result<()> {
         }
     };
     space.visit(note).await;
+    let nodes = ours.iter().flat_map(Card::current).map(|(node, _)| node).collect();
+    space.notify(Request::Kin { space: space.id(), nodes }).await;
     let persons = ours.iter().map(Card::person).filter(|_| is_kept);
     space.attachments().charge_to(persons.max_by_key(|person| space.genesis().is_owner(person)));
     for card in ours.iter().filter(|card| card.lost_devices().next().is_some()) {

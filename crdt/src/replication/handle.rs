@@ -6,7 +6,7 @@ use std::{
     thread,
 };
 
-use aether_mesh::Node;
+use aether_mesh::{Node, overlay::Interests};
 use aether_task::Spawn as _;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -34,6 +34,8 @@ const EVENT_QUEUE: usize = 32;
 pub(crate) struct DriverHandle {
     pub(crate) node: Node,
     pub(crate) requests: mpsc::Sender<Request>,
+    /// The subjects whose participants are linked.
+    pub(crate) interests: Interests,
     /// The runtime on which document tasks run.
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) presences: TaskSet<SpaceId>,
@@ -69,7 +71,7 @@ impl DriverHandle {
         Box::pin(async move {
             let beside = node.beside();
             let incoming =
-                beside.accept_streams_when_free(STREAM).await.map_err(|error| match error {
+                beside.accept_shared_streams(STREAM).await.map_err(|error| match error {
                     aether_mesh::AcceptError::Taken { .. } => StartError::Taken,
                     _ => StartError::Closed,
                 })?;
@@ -81,6 +83,7 @@ impl DriverHandle {
             let own = beside.clone();
             let interests = beside.interests().await.map_err(|_| StartError::Closed)?;
             let partners = interests.partners();
+            let drivers_interests = interests.clone();
             let span =
                 tracing::info_span!(parent: None, "node", peer = %node.id(), driver = "spaces");
             let links_span = span.clone();
@@ -91,7 +94,8 @@ impl DriverHandle {
                     // The caller may be gone.
                     Err(error) => return drop(started.send(Err(error))),
                 };
-                driver.interests = Some(interests);
+                driver.interests = Some(drivers_interests);
+                driver.private_mesh = own.is_private().then(|| own.clone());
                 driver.data.clone_from(&own.config().data);
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 match runtime {
@@ -118,6 +122,7 @@ impl DriverHandle {
             Ok(Arc::new(Self {
                 node,
                 requests,
+                interests,
                 runtime,
                 presences,
                 presence_topics,

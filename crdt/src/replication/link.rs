@@ -23,7 +23,8 @@
 //! A tag is BLAKE3, context `aether 2026-11 space tag v1`, of the space's id, the sender's key and
 //! the receiver's key. Without the id, a node can neither compute a tag nor learn anything from
 //! one, and a tag made for one node is useless to another. This matters because anyone who learns
-//! the id of an open space can join it.
+//! the id of an open space can join it. An outsider of a private mesh isn't even sent the tags of
+//! spaces that it has no part in, so it can't count them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,21 +1,26 @@
 //! Link management: a stream to each of the partners that the mesh names. In a small mesh, those
 //! are all members. In a large one, they are the replicas that it has chosen for this node's
-//! spaces.
+//! spaces. In a private mesh, they also include the outsiders that share a space or a person.
 //!
 //! The member with the smaller key opens the stream. The member with the larger key does so only
 //! after a timeout. This covers a link that only the larger one needs. It also covers two nodes
 //! that share the larger key: peers see only one of them, and each should be able to connect
 //! occasionally. The node that has opened a link closes it when the peer is no partner any more.
+//!
+//! Outsiders have a limit of their own, so they take no link from members. Anybody may open a link,
+//! since a node that comes with a ticket is at first a *stranger*: an outsider that is no partner.
+//! Strangers get a quarter of the outsiders' links, and the oldest gives way to any new link.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use aether_mesh::{Incoming, MemberEvent, Node, PeerId};
+use aether_mesh::{Incoming, MemberEvent, Node, PeerId, Stream};
 use aether_task::JoinSet;
 use tokio::{
     sync::{mpsc, watch},
+    task::AbortHandle,
     time::Instant,
 };
 
@@ -45,7 +50,9 @@ struct Linked {
     number: u64,
     /// Whether this node has opened it.
     is_own: bool,
+    is_outsider: bool,
     has_failed: bool,
+    task: AbortHandle,
     /// Since when the peer is no partner.
     unneeded_since: Option<Instant>,
 }
@@ -95,13 +102,9 @@ impl Links {
                 stream = incoming.next() => {
                     let Some(stream) = stream else { return };
                     let peer = stream.peer();
-                    if self.admits(&peer, Instant::now()) {
-                        let number = self.register(peer, false);
-                        let events = self.events.clone();
-                        self.tasks.spawn(async move {
-                            link::run(stream, number, events).await;
-                            (peer, number)
-                        });
+                    let is_banned = self.banned.get(&peer).is_some_and(|end| *end > Instant::now());
+                    if !is_banned && self.make_room(&peer).await {
+                        self.start(peer, Some(stream));
                     }
                 }
                 event = members.next() => match event {
@@ -159,8 +162,8 @@ impl Links {
             }
             let courtesy = if self.node.id() > *peer { FIRST_TIMEOUT } else { Duration::ZERO };
             let due = *self.retry_at.entry(*peer).or_insert(now + courtesy);
-            if due <= now && self.linked.len() < self.max_links {
-                self.dial(*peer);
+            if due <= now && self.make_room(peer).await {
+                self.start(*peer, None);
             }
         }
         self.retry_at.retain(|_, at| *at > now);
@@ -169,46 +172,80 @@ impl Links {
         Some(waits.fold(now + POLL_INTERVAL, Instant::min))
     }
 
-    /// Returns the links to close. Near the limit, those of others go too, so that all get a turn.
+    /// Returns the links to close. Near the limit, those of members go too, so that all get a turn.
     fn surplus(&mut self, partners: &BTreeSet<PeerId>, now: Instant) -> Vec<(PeerId, u64)> {
         let mut unneeded = Vec::new();
         for (peer, link) in &mut self.linked {
             let since = link.unneeded_since.unwrap_or(now);
             link.unneeded_since = (!partners.contains(peer)).then_some(since);
-            if link.unneeded_since.is_some() && now >= since + LINGER {
+            let is_strangers = link.is_outsider && !link.is_own;
+            if link.unneeded_since.is_some() && now >= since + LINGER && !is_strangers {
                 unneeded.push((!link.is_own && !link.has_failed, since, *peer, link.number));
             }
         }
         unneeded.sort_unstable();
         let own = unneeded.iter().filter(|(is_theirs, ..)| !is_theirs).count();
-        unneeded.truncate(own.max(self.linked.len().saturating_sub(self.max_links * 7 / 8)));
+        unneeded.truncate(own.max(self.count(false).saturating_sub(self.max_links * 7 / 8)));
         unneeded.into_iter().map(|(.., peer, number)| (peer, number)).collect()
     }
 
-    /// Whether to accept a peer's stream. A peer that reconnects has lost its previous link.
-    fn admits(&self, peer: &PeerId, now: Instant) -> bool {
-        self.banned.get(peer).is_none_or(|until| *until <= now)
-            && (self.linked.contains_key(peer) || self.linked.len() < self.max_links)
+    /// Returns the number of links to outsiders, or to members.
+    fn count(&self, of_outsiders: bool) -> usize {
+        self.linked.values().filter(|link| link.is_outsider == of_outsiders).count()
     }
 
-    /// Registers a new link and returns its number.
-    fn register(&mut self, peer: PeerId, is_own: bool) -> u64 {
+    /// Returns whether a link to a peer fits, and closes a stranger's if that makes it fit. A peer
+    /// that reconnects has lost its previous link.
+    async fn make_room(&mut self, peer: &PeerId) -> bool {
+        if !self.node.is_outsider(peer) {
+            return self.linked.contains_key(peer) || self.count(false) < self.max_links;
+        }
+        if self.linked.contains_key(peer) {
+            return self.evict(*peer).await;
+        }
+        let partners = self.partners.borrow().clone();
+        let strangers = self.linked.iter().filter(|(_, link)| link.is_outsider);
+        let strangers = strangers.filter(|(other, _)| !partners.contains(other));
+        let strangers: BTreeMap<_, _> =
+            strangers.map(|(peer, link)| (link.number, *peer)).collect();
+        let is_crowded = !partners.contains(peer) && strangers.len() >= self.max_links / 4;
+        if !is_crowded && self.count(true) < self.max_links {
+            return true;
+        }
+        match strangers.into_values().next() {
+            Some(oldest) => self.evict(oldest).await,
+            None => false,
+        }
+    }
+
+    /// Ends a link without waiting for the peer to read. Returns `false` at shutdown.
+    async fn evict(&mut self, peer: PeerId) -> bool {
+        let Some(Linked { number, task, .. }) = self.linked.remove(&peer) else { return true };
+        task.abort();
+        self.events.send(Event::Down { peer, number }).await.is_ok()
+    }
+
+    /// Starts a link on the stream that the peer has opened, or else on a new one.
+    fn start(&mut self, peer: PeerId, theirs: Option<Stream>) {
         self.last_number += 1;
         let number = self.last_number;
-        self.linked
-            .insert(peer, Linked { number, is_own, has_failed: false, unneeded_since: None });
-        number
-    }
-
-    fn dial(&mut self, peer: PeerId) {
-        let number = self.register(peer, true);
-        let (node, events) = (self.node.clone(), self.events.clone());
-        self.tasks.spawn(async move {
-            match node.open_stream(peer, STREAM).await {
+        let is_own = theirs.is_none();
+        let node = self.node.clone();
+        let events = self.events.clone();
+        let task = self.tasks.spawn(async move {
+            let opened = match theirs {
+                Some(stream) => Ok(stream),
+                None => node.open_shared_stream(peer, STREAM).await,
+            };
+            match opened {
                 Ok(stream) => link::run(stream, number, events).await,
                 Err(error) => tracing::debug!(%peer, %error, "failed to open replication stream"),
             }
             (peer, number)
         });
+        let is_outsider = self.node.is_outsider(&peer);
+        let link =
+            Linked { number, is_own, is_outsider, has_failed: false, task, unneeded_since: None };
+        self.linked.insert(peer, link);
     }
 }

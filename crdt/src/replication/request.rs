@@ -41,7 +41,7 @@ pub(crate) enum Request {
     List {
         reply: oneshot::Sender<Vec<SpaceShared>>,
     },
-    /// Returns a linked peer that runs an earlier release.
+    /// Returns a linked member of the mesh that runs an earlier release.
     EarlierPeer {
         reply: oneshot::Sender<Option<aether_mesh::PeerId>>,
     },
@@ -139,6 +139,11 @@ pub(crate) enum Request {
         space: SpaceId,
         partners: usize,
         named: Vec<PublicKey>,
+    },
+    /// Names the devices and keepers of the people for whom this node has a space.
+    Kin {
+        space: SpaceId,
+        nodes: BTreeSet<PublicKey>,
     },
     /// Imports archive records, in order.
     Offer {

@@ -20,6 +20,7 @@ mod presence;
 mod removal;
 mod repair;
 mod saved_tips;
+mod sharing;
 mod standing;
 mod warnings;
 
@@ -31,7 +32,7 @@ use std::{
 };
 
 use aether_core::{Protocol as _, PublicKey, SecretKey, Time};
-use aether_mesh::{Clock, PeerId, overlay::Interests};
+use aether_mesh::{Clock, Node, PeerId, overlay::Interests};
 use aether_store::{Batch, CommitError, Durability, Store, Ticket};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
@@ -43,14 +44,15 @@ use self::{
     removal::{PendingRemoval, SpaceRemovals},
     standing::Observers,
 };
-pub use self::{
-    opening::StartError,
-    repair::{REPAIRED, RepairError, RepairProgress, Repaired, repair_spaces},
-};
 pub(crate) use self::{
+    interests::subject_of,
     opening::owner_key,
     partitions::PartitionRequest,
     presence::{PresenceRequest, is_visible},
+};
+pub use self::{
+    opening::StartError,
+    repair::{REPAIRED, RepairError, RepairProgress, Repaired, repair_spaces},
 };
 use super::{
     ChangedSpaces,
@@ -109,6 +111,7 @@ struct OpenSpace {
     part: Option<partitions::PartitionState>,
     presence: Option<presence::Listening>,
     search: interests::Search,
+    sharing: sharing::Sharing,
     /// Whether the data folder says that the space has keeps or checkpoints.
     is_marked: bool,
 }
@@ -143,6 +146,10 @@ pub(crate) struct Driver {
     congested: Congested,
     /// Without a mesh, as in some tests, there are none.
     pub(super) interests: Option<Interests>,
+    /// The node, if its mesh is private. Other meshes have no outsiders.
+    pub(super) private_mesh: Option<Node>,
+    /// When to look for new participants among the linked outsiders, if there are any.
+    outsiders_due: Option<Time>,
     /// The node's data folder, if it has one.
     pub(super) data: Option<std::path::PathBuf>,
     observers: Observers,
@@ -180,7 +187,9 @@ impl Driver {
     ) {
         let mut stopping = pin!(stopping);
         let mut is_open = true;
-        self.spaces.keys().for_each(|space| self.update_interest(*space));
+        for space in self.spaces.keys().copied().collect::<Vec<_>>() {
+            self.offer_to_all(space);
+        }
         // Resume deletions left over from the previous run.
         let mut retry_at = self.commit();
         while is_open || self.is_busy() {
@@ -240,7 +249,8 @@ impl Driver {
 
     fn next_timeout(&self) -> Time {
         let wakes = self.spaces.values().filter_map(|open| open.wake);
-        wakes.chain(self.observers.review_at).fold(self.clock_read_at + CLOCK_INTERVAL, Time::min)
+        let reviews = self.observers.review_at.into_iter().chain(self.outsiders_due);
+        wakes.chain(reviews).fold(self.clock_read_at + CLOCK_INTERVAL, Time::min)
     }
 
     /// Starts shutdown: notifies subscribers and starts no new work. Documents flush their pending
@@ -286,6 +296,7 @@ impl Driver {
     fn on_timeout(&mut self) {
         self.refresh_clock(CLOCK_INTERVAL);
         self.review_all();
+        self.review_outsiders();
         let now = self.now();
         let due = self.spaces.iter().filter(|(_, open)| open.wake.is_some_and(|wake| wake <= now));
         for space in due.map(|(space, _)| *space).collect::<Vec<_>>() {

@@ -29,6 +29,8 @@ mod lanes;
 mod mutants;
 mod oracle;
 #[cfg(feature = "net")]
+mod outsiders;
+#[cfg(feature = "net")]
 mod partitions;
 mod past;
 #[cfg(feature = "net")]

@@ -5,8 +5,10 @@ pub(crate) mod commands;
 pub mod config;
 mod routes;
 
+use std::collections::BTreeMap;
+
 use aether_crdt::{NodeKind, People};
-use aether_mesh::Node;
+use aether_mesh::{Multiaddr, Node, PeerId};
 use aether_node_api::diagnosis::Finding;
 use aether_node_frame::{
     feature::Feature,
@@ -48,11 +50,20 @@ impl PeopleFeature {
             let says = "there is no keeper, so the words recover nothing once all devices are lost";
             return Some(info("person", says, Some("add one: see `aether person link --keeper`")));
         }
-        let members = self.node.members().await.ok()?;
-        let is_kept =
-            members.iter().any(|member| keepers.iter().any(|one| one.peer == member.peer));
+        let online = online(&self.node).await;
+        let is_kept = keepers.iter().any(|keeper| online.contains_key(&keeper.peer));
         let says = "no keeper is connected, so new writes exist only on devices";
         let advice = "start it or, if it has lost its data, remove it and link it again";
         (!is_kept).then(|| problem("person", says, Some(advice)))
     }
+}
+
+/// Returns the other nodes that are running, with their addresses: the mesh's members, and the
+/// connected outsiders.
+async fn online(node: &Node) -> BTreeMap<PeerId, Vec<Multiaddr>> {
+    let members = node.members().await.unwrap_or_default();
+    let connections = node.status().await.into_iter().flat_map(|status| status.connections);
+    let outsiders = connections.filter(|connection| node.is_outsider(&connection.peer));
+    let outsiders = outsiders.map(|connection| (connection.peer, vec![connection.address]));
+    members.into_iter().map(|member| (member.peer, member.addresses)).chain(outsiders).collect()
 }

@@ -97,6 +97,12 @@ impl<S: Copy> Offers<S> {
         self.pairings.get(&prefix).is_some_and(|pairing| pairing.is_unconfirmed)
     }
 
+    /// Whether either side has offered a space.
+    pub(crate) fn is_offered(&self, theirs: &Tag) -> bool {
+        let prefix = tag_prefix(theirs);
+        self.pairings.contains_key(&prefix) || self.remembered.get(&prefix) == Some(theirs)
+    }
+
     fn pairing(&mut self, theirs: &Tag) -> Option<&mut Pairing<S>> {
         self.pairings.get_mut(&tag_prefix(theirs)).filter(|pairing| pairing.theirs == *theirs)
     }

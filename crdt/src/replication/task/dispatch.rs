@@ -105,6 +105,7 @@ impl Driver {
             Request::Standing { space, reply } => drop(reply.send(self.review(space))),
             Request::Synced { space, nodes, reply } => self.await_delivery(space, nodes, reply),
             Request::Seek { space, partners, named } => self.seek(space, partners, named),
+            Request::Kin { space, nodes } => self.set_kin(space, nodes),
             Request::Offer { space, records, reply } => self.import(space, records, reply),
             Request::Leave { space, deletes, reply } => self.leave(space, deletes, Some(reply)),
             Request::Reopen { space, reply } => drop(reply.send(self.reopen(&space))),

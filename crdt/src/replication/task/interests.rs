@@ -20,6 +20,11 @@ const SEARCH_TIME: Duration = Duration::from_secs(60);
 /// Maximum keepers that a replica stays linked to.
 const MAX_KEEPERS: usize = 8;
 
+/// Returns the subject whose participants are a space's replicas.
+pub(crate) fn subject_of(space: &SpaceId) -> Subject {
+    Subject::new("space", space.as_hash().as_bytes())
+}
+
 /// The replicas that a task has asked for, besides the neighbours.
 #[derive(Debug, Default)]
 pub(super) struct Search {
@@ -57,7 +62,7 @@ impl Driver {
     ) {
         if let Some(interests) = &self.interests {
             let id = space.as_hash().as_bytes();
-            interests.set(Subject::new("space", id), replicas);
+            interests.set(subject_of(&space), replicas);
             interests.set(Subject::new("presence", id), listeners);
         }
     }

@@ -101,6 +101,8 @@ impl Driver {
             relinked: BTreeMap::new(),
             congested: BTreeMap::new(),
             interests: None,
+            private_mesh: None,
+            outsiders_due: None,
             data: None,
             observers: Observers::default(),
             pending: Commit::default(),
@@ -227,6 +229,7 @@ impl Driver {
             part,
             presence: None,
             search: Default::default(),
+            sharing: Default::default(),
             is_marked: false,
         };
         self.spaces.insert(space, open);

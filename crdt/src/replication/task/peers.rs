@@ -1,6 +1,6 @@
 //! Linked peers and the frames exchanged with them.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use aether_core::PublicKey;
 use aether_mesh::PeerId;
@@ -14,7 +14,7 @@ use crate::{
         outbox::Outbox,
         pack::{self, Pack},
         proto::{
-            offers::{MAX_OFFERS, Offers, Step, Steps, tag_prefix},
+            offers::{MAX_OFFERS, Offers, Step, Steps, Tag, tag_prefix},
             replica::{Fault, Input},
             sync::Message,
         },
@@ -36,6 +36,16 @@ pub(super) struct Link {
     /// The peer's version of the link protocol.
     version: u8,
     offers: Offers<SpaceId>,
+    pub(super) is_outsider: bool,
+    /// The spaces that an outsider has to offer first, by its tags.
+    withheld: BTreeMap<Tag, SpaceId>,
+}
+
+impl Link {
+    /// Whether the peer is a member of the mesh whose version of the protocol is below this one.
+    const fn is_member_below(&self, version: u8) -> bool {
+        !self.is_outsider && self.version < version
+    }
 }
 
 impl Driver {
@@ -64,8 +74,11 @@ impl Driver {
             outbox: Outbox::new(frames),
             version: 1,
             offers: Offers::new(MAX_OFFERS),
+            is_outsider: self.is_outsider(&peer),
+            withheld: BTreeMap::new(),
         };
         self.links.insert(peer, link);
+        self.schedule_review_of_outsiders();
         self.queue(&peer, Frame::Version(VERSION));
         for space in self.spaces.keys().copied().collect::<Vec<_>>() {
             self.offer(&peer, space);
@@ -75,18 +88,40 @@ impl Driver {
     /// Offers a space to all peers.
     pub(super) fn offer_to_all(&mut self, space: SpaceId) {
         self.update_interest(space);
+        self.start_sharing(space);
         for peer in self.links.keys().copied().collect::<Vec<_>>() {
             self.offer(&peer, space);
         }
     }
 
     /// Offers a space to a peer. A peer that doesn't have the space learns nothing about it from
-    /// the offer.
+    /// the offer. An outsider gets the offer only if it is [expected](OpenSpace::expects) to have
+    /// the space, or has shown so by its own offer.
     pub(super) fn offer(&mut self, peer: &PeerId, space: SpaceId) {
-        let me = self.key.public();
-        let is_staying = self.spaces.get(&space).is_some_and(OpenSpace::is_open);
-        let Some(link) = self.links.get_mut(peer).filter(|_| is_staying) else { return };
-        let steps = link.offers.open(space, tag(&space, &link.key, &me));
+        let Some(open) = self.spaces.get(&space).filter(|open| open.is_open()) else { return };
+        let Some(link) = self.links.get_mut(peer) else { return };
+        if link.is_outsider && !open.is_shareable() {
+            return;
+        }
+        let theirs = tag(&space, &link.key, &self.key.public());
+        if link.is_outsider && !link.offers.is_offered(&theirs) && !open.expects(peer, &link.key) {
+            link.withheld.insert(theirs, space);
+            return;
+        }
+        link.withheld.remove(&theirs);
+        let steps = link.offers.open(space, theirs);
+        self.take_steps(peer, steps);
+    }
+
+    fn on_offer(&mut self, peer: &PeerId, theirs: &Tag) {
+        let Some(link) = self.links.get_mut(peer) else { return };
+        let is_shareable = |id: &_| self.spaces.get(id).is_some_and(OpenSpace::is_shareable);
+        let withheld = link.withheld.remove(theirs).filter(is_shareable);
+        let mut steps = link.offers.on_offer(theirs);
+        if let Some(space) = withheld {
+            // Nothing has paired with the offer, since this node has made none.
+            steps = link.offers.open(space, *theirs);
+        }
         self.take_steps(peer, steps);
     }
 
@@ -100,7 +135,7 @@ impl Driver {
         }
         let Some(link) = self.links.get_mut(&peer) else { return };
         let steps = match frame {
-            Frame::Offer(theirs) => link.offers.on_offer(&theirs),
+            Frame::Offer(theirs) => return self.on_offer(&peer, &theirs),
             Frame::End(prefix) => link.offers.on_end(prefix),
             Frame::Recall(theirs) => link.offers.on_recall(&theirs),
             Frame::Reminder(theirs) => link.offers.on_reminder(&theirs),
@@ -147,6 +182,7 @@ impl Driver {
                 // A full queue has dropped the link.
                 Step::Start if !self.links.contains_key(peer) => {}
                 Step::Start => {
+                    self.accept_again(space, &key);
                     self.handle(space, Input::Connected { peer: key, opens: me < key });
                     // The peer may lack a card.
                     self.wake_people(space);
@@ -183,11 +219,13 @@ impl Driver {
 
     fn end_session(&mut self, peer: &PeerId, space: SpaceId) {
         let Some(link) = self.links.get_mut(peer) else { return };
-        let steps = link.offers.close(&tag(&space, &link.key, &self.key.public()));
+        let theirs = tag(&space, &link.key, &self.key.public());
+        link.withheld.remove(&theirs);
+        let steps = link.offers.close(&theirs);
         self.take_steps(peer, steps);
     }
 
-    fn drop_link(&mut self, peer: &PeerId) {
+    pub(super) fn drop_link(&mut self, peer: &PeerId) {
         let Some(link) = self.links.remove(peer) else { return };
         self.congested.remove(&link.key);
         for space in link.offers.sessions() {
@@ -260,14 +298,15 @@ impl Driver {
         link.is_some_and(|link| link.outbox.is_congested())
     }
 
-    /// Whether a linked peer runs an older release. That is known before any session starts.
+    /// Whether a linked member runs an older release. That is known before any session starts.
     pub(super) fn is_old_peer(&self, key: &PublicKey) -> bool {
-        self.link_of(key).is_some_and(|peer| self.links[&peer].version < EXTENDED_VERSION)
+        self.link_of(key).is_some_and(|peer| self.links[&peer].is_member_below(EXTENDED_VERSION))
     }
 
-    /// Returns a linked peer that runs any earlier release.
+    /// Returns a linked member that runs any earlier release. Outsiders have no say in spaces that
+    /// they don't share.
     pub(super) fn earlier_peer(&self) -> Option<PeerId> {
-        self.links.iter().find_map(|(peer, link)| (link.version < VERSION).then_some(*peer))
+        self.links.iter().find_map(|(peer, link)| link.is_member_below(VERSION).then_some(*peer))
     }
 
     /// Handles a closed session: restarts it, or drops the link if the peer was at fault.

@@ -69,10 +69,11 @@ impl Driver {
     pub(super) fn refresh_presence(&mut self, space: SpaceId, has_new_entries: bool) {
         let Some(open) = self.spaces.get(&space) else { return };
         let Some(listening) = &open.presence else { return };
-        // In a private space, presence goes only to those who get keys, and never over a topic.
+        // Presence goes only to those who may read. In a private space they must also get keys,
+        // and it never goes over a topic.
         let is_private = open.opened.genesis.is_private();
         let may_listen = |peer: &PublicKey| {
-            !is_private || (open.replica.may_read(peer) && open.replica.access().is_recipient(peer))
+            open.replica.may_read(peer) && (!is_private || open.replica.access().is_recipient(peer))
         };
         let peers = || open.replica.peers().filter(may_listen);
         if !listening.listeners.peers().eq(peers()) {

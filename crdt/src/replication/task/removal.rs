@@ -234,6 +234,7 @@ impl Driver {
                 self.removals.close(listed);
             }
             if deletes {
+                self.forget_share(space);
                 self.removals.closed.remove(&space);
                 self.tips.retain(|(of, _), _| *of != space);
                 self.removals.sweeping.push_back(number);

@@ -97,6 +97,7 @@ impl Driver {
             for space in mem::take(&mut self.observers.unreviewed) {
                 self.review(space);
                 self.update_interest(space);
+                self.review_share(space);
             }
         }
     }

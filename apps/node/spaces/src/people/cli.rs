@@ -46,7 +46,7 @@ pub enum Person {
     },
     /// Bring a person and their spaces back onto this node, by the recovery words; safe to repeat
     Recover {
-        /// The address of a keeper or device, unless this node is connected to its mesh
+        /// The address of a keeper or device, unless it is in this node's mesh
         #[arg(value_parser = typed::multiaddress)]
         address: Vec<Multiaddr>,
         #[command(flatten)]

@@ -231,14 +231,13 @@ fn node_name(given: Option<String>) -> String {
 }
 
 async fn describe(api: &Api, mut person: aether_crdt::Person) -> Person {
-    let members = api.node().members().await.unwrap_or_default();
+    let online = super::online(api.node()).await;
     let own = api.node().ticket_addresses().await.unwrap_or_default();
     person.nodes.sort_by_key(|node| (node.kind == NodeKind::Keeper, node.name.clone()));
     person.spaces.sort_by_key(|space| space.name.clone());
     let nodes = person.nodes.into_iter().map(|node| {
         let is_this_node = node.peer == api.node().id();
-        let member = members.iter().find(|member| member.peer == node.peer);
-        let addresses = if is_this_node { Some(&own) } else { member.map(|of| &of.addresses) };
+        let addresses = if is_this_node { Some(&own) } else { online.get(&node.peer) };
         let with_id = |address: &aether_mesh::Multiaddr| address.clone().with_p2p(node.peer).ok();
         PersonNode {
             peer: node.peer,
