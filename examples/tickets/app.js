@@ -1,17 +1,18 @@
-// Events with limited seats. A contract decides who has one; a space has the titles and names, and
-// the posters are blobs.
+// Events with limited seats. A contract decides who has one; a space has the titles, the names
+// and the posters.
 
 import { connect, until } from "/_aether/client.js";
 import { encode, read, send } from "./contract.js";
 import { addSample, testWallet } from "./testnet.js";
 
-const node = await connect({ wants: { space: "tickets", chain: "evm", blobs: true } });
+const node = await connect({ wants: { space: "tickets", chain: "evm" } });
 await until(node.online, Boolean);
 const evm = await node.chain("evm");
 /** @type {import("aether-mesh").SharedMap<{ title: string, poster: string }>} By contract. */
 const events = node.space("tickets").map("events");
 /** @type {import("aether-mesh").SharedMap<string>} By address. */
 const names = node.space("tickets").map("names");
+const posters = node.space("tickets").blobs;
 /** @type {Map<string, Element>} */
 const cards = new Map();
 
@@ -48,7 +49,7 @@ function onSubmit(form, action) {
 /** @type {(contract: string, title: string, poster: string) => void} */
 function addCard(contract, title, poster) {
   const card = find("article", document.importNode(find("template").content, true));
-  if (poster) find("img", card).src = node.blobs.url(poster);
+  if (poster) find("img", card).src = posters.url(poster);
   find("h2", card).textContent = title;
   onSubmit(find(".take", card), async (form) => {
     const { from = "" } = await send(evm, wallet, encode("take()"), contract);
@@ -77,7 +78,7 @@ async function showGuests([contract, card]) {
 const refresh = () => Promise.allSettled([...cards].map(showGuests));
 
 onSubmit(find("#host"), async (form) => {
-  const poster = await node.blobs.add(form.poster.files[0]);
+  const poster = await posters.add(form.poster.files[0]);
   const { contractAddress = "" } = await send(evm, wallet, encode("constructor", form.seats.value));
   await events.put(contractAddress, { title: form.what.value, poster });
 });

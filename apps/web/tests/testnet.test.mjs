@@ -106,7 +106,7 @@ async function ticketsWithoutExtension(browser, { nodes }) {
   const onOtherChain = async () => (await import("/testnet.js")).testWallet({ chain: { id: 1 } });
   assert.equal(await pages[0].evaluate(onOtherChain), undefined);
 
-  const grants = ["space:tickets", "chain:evm", "blobs"].flatMap((grant) => ["--grant", grant]);
+  const grants = ["space:tickets", "chain:evm"].flatMap((grant) => ["--grant", grant]);
   const source = join(root, "examples/tickets");
   await aether("app", "publish", source, "--name", "own", ...grants, "--api", nodes[0].api);
   const elsewhere = await open(browser, at(nodes[0], "own"), hasForm);

@@ -2,8 +2,9 @@
 //!
 //! An app's pages call the API's ordinary routes through a WebSocket, as far as the user has
 //! granted them. In reading order: [`registry`], what is stored; [`grants`], what a grant allows;
-//! [`origin`], what a page can reach; [`ticket`] and [`following`], how an app gets to other nodes;
-//! [`edge`], how visitors reach a node at home; [`door`], what they may use without an invite.
+//! [`origin`], what a page can reach; [`ticket`], [`following`] and [`peers`], how an app gets to
+//! other nodes; [`edge`], how visitors reach a node at home; [`door`], what they may use without
+//! an invite.
 
 mod authorship;
 pub mod cli;
@@ -21,6 +22,7 @@ pub mod link;
 mod listener;
 mod origin;
 mod own_user;
+mod peers;
 mod pins;
 mod registry;
 mod releases;
@@ -35,7 +37,7 @@ mod visitors;
 use std::{ops::Deref, sync::Arc, time::Duration};
 
 use aether_crdt::Spaces;
-use aether_mesh::{Incoming, Node, Stream, identity};
+use aether_mesh::{Node, identity};
 use aether_node_api::{diagnosis::Finding, problem::Problem};
 use aether_node_chains::groups::Groups;
 use aether_node_frame::{
@@ -43,7 +45,6 @@ use aether_node_frame::{
     server::{self, Listeners, Routes},
     settings,
 };
-use aether_task::JoinSet;
 use axum::http::StatusCode;
 use data_encoding::HEXLOWER;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -72,6 +73,7 @@ pub(crate) struct AppHost {
     resources: Resources,
     urls: Urls,
     visitors: Visitors,
+    shares: peers::Shares,
     /// Held by requests that change pins or spaces along with the registry.
     turn: Mutex<()>,
 }
@@ -109,6 +111,7 @@ impl AppsFeature {
             resources: Resources { spaces: spaces.clone(), groups: groups.clone() },
             urls,
             visitors: Visitors::open(start.node)?,
+            shares: peers::Shares::default(),
             turn: Mutex::default(),
         });
         aether_node_spaces::user_ids::check_layout(start.node)?;
@@ -119,6 +122,7 @@ impl AppsFeature {
         start.server.mount_hosts(origin::is_for_app, origins.local_router());
         edge::pass_visitors_on(start, &settings, sockets.tls.clone()).await?;
         edge::take_visitors(&host, &origins, start.listeners).await?;
+        peers::start(&host, start.listeners).await?;
         following::start(&host, start.listeners).await?;
         run_until_stop(start.listeners, rosters::keep_current(Arc::clone(&host)));
         sockets.serve(&origins, start.listeners);
@@ -151,20 +155,6 @@ fn run_until_stop(listeners: &mut Listeners, task: impl Future<Output = ()> + Se
             () = stop => {}
         }
     });
-}
-
-/// Serves each of the accepted streams, up to `limit` at a time.
-async fn serve_streams<F>(mut incoming: Incoming, limit: usize, serve: impl Fn(Stream) -> F)
-where
-    F: Future<Output = Option<()>> + Send + 'static,
-{
-    let mut tasks = JoinSet::new();
-    while let Some(stream) = incoming.next().await {
-        while tasks.try_join_next().is_some() {}
-        if tasks.len() < limit {
-            tasks.spawn(serve(stream));
-        }
-    }
 }
 
 fn invalid(why: impl ToString) -> Problem {

@@ -43,7 +43,7 @@ pub(super) const EXAMPLES: &[Example] = &[
             "tickets": "index.html", "app.js", "contract.js", "style.css", "Tickets.json";
             ("testnet.js", include_str!("../../../../web/built/tickets.js"))
         ),
-        grants: &["space:tickets", "chain:evm", "blobs"],
+        grants: &["space:tickets", "chain:evm"],
         // Its first page hosts an event, so that the chain is unused until then.
         samples: &[],
     },

@@ -7,11 +7,15 @@
 //! A connection between nodes has only 100 streams, so all tunnels share one: each is a `CONNECT`
 //! of HTTP/2. With a node of an earlier release, a tunnel is a stream of its own.
 //!
+//! Each of the two names the other in its settings, so they may be in different private meshes.
+//!
 //! [`Pattern`]: super::urls::Pattern
 
 mod home;
 mod passing;
 mod tunnels;
+
+use aether_mesh::{Node, PeerId, Share, overlay::proto::Subject};
 
 pub(super) use self::{
     home::{EdgeLink, take_visitors},
@@ -24,3 +28,8 @@ const VISIT: &str = "app-visit/1";
 const TUNNELS: &str = "app-visit/2";
 
 const MAX_PATTERN: usize = 512;
+
+/// Returns what keeps an edge and a home node connected. No other node takes part in it.
+fn share(node: &Node, edge: PeerId, home: PeerId) -> Share {
+    node.share(Subject::new("app edge", &[edge.to_bytes(), home.to_bytes()].concat()))
+}

@@ -8,9 +8,10 @@
 //! for. The same holds if a release brings another space under a name that is already granted.
 //! Accepting switches to that space, and copies nothing.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_core::{Hash, PublicKey};
+use aether_crdt::serve_streams;
 use aether_mesh::{
     PeerId, Stream,
     identity::{self, peer_id},
@@ -24,9 +25,10 @@ use tokio::time::{sleep, timeout};
 use super::{
     AppHost,
     link::{Link, Series},
+    peers::AppKey,
     registry::Record,
     releases::MAX_SEEDS,
-    run_until_stop, serve_streams,
+    run_until_stop,
     ticket::Ticket,
 };
 
@@ -44,13 +46,13 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) async fn start(host: &Arc<AppHost>, listeners: &mut Listeners) -> anyhow::Result<()> {
-    let incoming = host.node.accept_streams(STREAM).await?;
+    let incoming = host.node.accept_shared_streams(STREAM).await?;
     let answering = Arc::clone(host);
     let serve = move |stream| {
         let host = Arc::clone(&answering);
         async move { timeout(CALL_TIMEOUT, host.answer(stream)).await.ok()? }
     };
-    run_until_stop(listeners, serve_streams(incoming, MAX_ANSWERING, serve));
+    run_until_stop(listeners, serve_streams(host.node.clone(), incoming, MAX_ANSWERING, serve));
     run_until_stop(listeners, Arc::clone(host).follow_all());
     Ok(())
 }
@@ -76,7 +78,7 @@ impl AppHost {
         let request =
             [series.proof(self.node.id()).as_ref(), &series.number.to_be_bytes()].concat();
         let call = async {
-            let stream = self.node.open_stream(peer, STREAM).await.ok()?;
+            let stream = self.node.open_shared_stream(peer, STREAM).await.ok()?;
             let (mut writer, mut reader) = stream.into_frames(MAX_TICKET);
             writer.send(request.into()).await.ok()?;
             String::from_utf8(reader.next().await.ok()??.into()).ok()
@@ -85,9 +87,17 @@ impl AppHost {
     }
 
     /// Returns the series with a later release, if the publisher or this round's nodes have one.
-    async fn seek(&self, publisher: &PublicKey, series: &Series, round: usize) -> Option<Series> {
+    /// Those are taken from the mesh's members and from `peers`.
+    async fn seek(
+        &self,
+        publisher: &PublicKey,
+        series: &Series,
+        peers: Vec<PeerId>,
+        round: usize,
+    ) -> Option<Series> {
         let members = self.node.members().await.ok()?.into_iter().map(|member| member.peer);
-        let others: Vec<_> = members.filter(|peer| *peer != self.node.id()).collect();
+        let others: BTreeSet<_> = members.chain(peers).collect();
+        let others: Vec<_> = others.into_iter().filter(|peer| *peer != self.node.id()).collect();
         if others.contains(&peer_id(publisher))
             && let Some(answer) = self.ask(peer_id(publisher), series).await
         {
@@ -109,18 +119,20 @@ impl AppHost {
         self.check_mesh(&link.mesh, None)?;
         let publisher = peer_id(&link.publisher);
         let addresses = link.addresses.into_iter().take(MAX_SEEDS);
-        self.node
-            .dial_all(addresses.filter_map(|one| one.with_p2p(publisher).ok()).collect())
-            .await?;
+        let addresses = addresses.filter_map(|one| one.with_p2p(publisher).ok()).collect();
         let is_followed = publisher != self.node.id();
         let new = Series { secret: link.secret, is_followed, ..Series::default() };
+        let peers = self.peers_of(AppKey::new(publisher, &new.id()), addresses).await?;
         let known = self.registry.read(|apps| {
             let mut tickets =
                 apps.served.values().filter_map(|app| Some(&app.series.as_ref()?.ticket));
             tickets.find_map(|ticket| new.advanced(&link.publisher, ticket.clone()))
         });
         let series = match known {
-            Some(known) => self.seek(&link.publisher, &known, 0).await.unwrap_or(known),
+            Some(known) => {
+                let later = self.seek(&link.publisher, &known, peers.share.connected(), 0);
+                later.await.unwrap_or(known)
+            }
             None => {
                 timeout(OPEN_TIMEOUT, self.find(&link.publisher, &new)).await.map_err(|_| {
                     let detail = "no reachable node has the app of this link: its publisher, or a \
@@ -136,10 +148,11 @@ impl AppHost {
         self.open_ticket(&series.ticket, name, set).await
     }
 
+    /// Seeks a first release. Any connected node may have it, since none of the app's is known.
     async fn find(&self, publisher: &PublicKey, series: &Series) -> Series {
         let mut round = 0;
         loop {
-            if let Some(found) = self.seek(publisher, series, round).await {
+            if let Some(found) = self.seek(publisher, series, self.connected().await, round).await {
                 return found;
             }
             round += 1;
@@ -162,10 +175,11 @@ impl AppHost {
             let series = app.series.as_ref().filter(|series| series.is_followed)?;
             Some((identity::public_key(&app.publisher)?, series.clone()))
         })?;
+        let share = self.node.share(AppKey::new(peer_id(&publisher), &series.id()).subject());
         if round.is_multiple_of(DIAL_ROUNDS) {
-            self.node.dial_all(Ticket::open(&series.ticket).ok()?.addresses()).await.ok()?;
+            share.dial(Ticket::open(&series.ticket).ok()?.addresses()).await.ok()?;
         }
-        let later = self.seek(&publisher, &series, round).await?;
+        let later = self.seek(&publisher, &series, share.connected(), round).await?;
         // The user may have removed, replaced or unfollowed the app during the download.
         let advance = |stored: &mut Option<Series>| {
             let same = stored.as_mut().filter(|now| now.is_followed && now.ticket == series.ticket);

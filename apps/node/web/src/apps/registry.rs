@@ -52,6 +52,9 @@ pub(super) struct Record {
     pub(super) withdrawn_before: Option<u64>,
     /// What its link leads to.
     pub(super) series: Option<Series>,
+    /// The [id](Series::id) that its latest ticket names, with or without the link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) series_id: Option<String>,
     pub(super) project: Option<String>,
     pub(super) grants: Vec<AppGrant>,
     /// The latest grants that were taken back, so that the name of a space keeps its meaning.
@@ -215,6 +218,7 @@ impl Apps {
             accepted: None,
             withdrawn_before: None,
             series: None,
+            series_id: None,
             project: None,
             grants: Vec::new(),
             revoked: Vec::new(),

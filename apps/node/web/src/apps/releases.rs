@@ -15,6 +15,7 @@ use super::{
     grants::{MAX_GRANTS, Target},
     invalid,
     link::{Link, Series},
+    peers::{AppKey, AppPeers},
     pins::{self, Pin},
     registry::Record,
     ticket::{Offer, Ticket},
@@ -37,12 +38,18 @@ impl AppHost {
         name: &str,
         publisher: PeerId,
         source: AppSource,
+        peers: Option<&AppPeers<'_>>,
         complete: impl FnOnce(&mut Record) -> Result<(), Problem>,
     ) -> Result<(), Problem> {
         self.registry.read(|apps| apps.check_free(name, publisher))?;
-        let blobs = self.node.blobs().look_for(LOOKUP_TIMEOUT);
+        let mut blobs = self.node.blobs().look_for(LOOKUP_TIMEOUT);
         let files = source.files().map(str::parse).transpose().map_err(invalid)?;
         if let Some(files) = files {
+            let is_here = Pin::Served.list(&blobs, name).contains(&files);
+            if let Some(peers) = peers.filter(|_| !is_here) {
+                peers.greet_holders().await;
+                blobs = blobs.among(&peers.share);
+            }
             pins::fetch(&blobs, files, publisher).await?;
         }
         let _turn = self.turn.lock().await;
@@ -84,20 +91,22 @@ impl AppHost {
     ) -> Result<String, Problem> {
         let ticket = Ticket::open(ticket).map_err(invalid)?;
         self.check_mesh(&ticket.mesh, ticket.mesh_name.as_deref())?;
-        self.node.dial_all(ticket.addresses()).await?;
+        let publisher = peer_id(&PublicKey::from_bytes(ticket.publisher));
+        let key = AppKey::new(publisher, ticket.series.as_deref().unwrap_or_default());
+        let peers = self.peers_of(key, ticket.addresses()).await?;
         let offer = |(target, offer): (String, Offer)| Ok((target.parse()?, offer));
         let offers: Result<_, String> =
             ticket.offers.into_iter().take(MAX_GRANTS).map(offer).collect();
         let offers = offers.map_err(invalid)?;
         let name = name.unwrap_or(ticket.name);
-        let publisher = peer_id(&PublicKey::from_bytes(ticket.publisher));
         let source = AppSource::Files(BlobId::from_bytes(ticket.files).to_string());
         let complete = |record: &mut Record| {
             record.offers = offers;
+            record.series_id = ticket.series;
             record.withdraw_before(ticket.withdrawn_before);
             update(&mut record.series)
         };
-        self.install(&name, publisher, source, complete).await?;
+        self.install(&name, publisher, source, Some(&peers), complete).await?;
         Ok(name)
     }
 
@@ -160,9 +169,11 @@ impl AppHost {
             let app = apps.get_mut(name)?;
             app.release(files.to_string());
             app.withdraw_before(withdrawn_before);
+            app.series_id = Some(series.id());
             Ok(app.series.insert(series).ticket.clone())
         });
         let ticket = change.await?;
+        self.review_shares();
         self.unpin_unserved(name).await;
         Ok(ticket)
     }

@@ -146,7 +146,7 @@ async fn serve(
     if let AppSource::Proxy(url) = &source {
         origin::proxy::address(url)?;
     }
-    api.install(&app, api.node().id(), source, |record| {
+    api.install(&app, api.node().id(), source, None, |record| {
         record.project = project;
         record.offers.clear();
         Ok(())
@@ -239,7 +239,9 @@ async fn remove(State(api): State<Api>, Path(name): Path<String>) -> Result<Stat
         apps.removed.insert(name.clone(), apps.get(&name)?.publisher);
         Ok(apps.served.remove(&name).map(|app| app.instance))
     });
-    api.visitors.clear(&removed.await?.unwrap_or_default()).await?;
+    let instance = removed.await?.unwrap_or_default();
+    api.review_shares();
+    api.visitors.clear(&instance).await?;
     for pin in Pin::ALL {
         pin.release(&api.node().blobs(), &name, &[]).await;
     }

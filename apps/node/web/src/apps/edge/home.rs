@@ -2,7 +2,8 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
-use aether_mesh::{Multiaddr, Node, PeerId, Stream};
+use aether_crdt::serve_streams;
+use aether_mesh::{Multiaddr, Node, PeerId, Share, Stream};
 use aether_node_frame::server::{Listeners, listeners::serve_http_until};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
@@ -12,10 +13,10 @@ use tokio::{
 };
 
 use super::{
-    MAX_PATTERN, REGISTER, TUNNELS, VISIT,
+    MAX_PATTERN, REGISTER, TUNNELS, VISIT, share,
     tunnels::{self, Duplex},
 };
-use crate::apps::{AppHost, origin::Origins, run_until_stop, serve_streams, urls::Pattern};
+use crate::apps::{AppHost, origin::Origins, run_until_stop, urls::Pattern};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,10 +46,10 @@ impl EdgeLink {
     }
 
     /// Stays registered until the stream ends, and returns why it isn't any more.
-    async fn register(&self, node: &Node) -> Result<Infallible, String> {
+    async fn register(&self, node: &Node, share: &Share) -> Result<Infallible, String> {
         let away = || unreachable(self.peer);
-        node.dial_all(self.address.iter().cloned().collect()).await.map_err(|_| away())?;
-        let stream = node.open_stream(self.peer, REGISTER).await.map_err(|_| away())?;
+        share.dial(self.address.iter().cloned().collect()).await.map_err(|_| away())?;
+        let stream = node.open_shared_stream(self.peer, REGISTER).await.map_err(|_| away())?;
         let (_writer, mut reader) = stream.into_frames(MAX_PATTERN);
         let Ok(Ok(Some(answer))) = timeout(ANSWER_TIMEOUT, reader.next()).await else {
             return Err(away());
@@ -57,6 +58,7 @@ impl EdgeLink {
             let entry = format!("{}=https://*.HOST", node.id());
             format!("the edge doesn't allow this node: have {entry} added to its apps.edge_for")
         })?;
+        share.accept(self.peer);
         self.state.send_modify(|state| *state = Ok(pattern));
         while let Ok(Some(_)) = reader.next().await {}
         Err(away())
@@ -73,15 +75,17 @@ pub(in crate::apps) async fn take_visitors(
         return Ok(());
     }
     for name in [VISIT, TUNNELS] {
-        let incoming = host.node.accept_streams(name).await?;
+        let incoming = host.node.accept_shared_streams(name).await?;
         let origins = Arc::clone(origins);
         let visit = move |stream| take(Arc::clone(&origins), stream, name == TUNNELS);
-        run_until_stop(listeners, serve_streams(incoming, MAX_VISITS, visit));
+        run_until_stop(listeners, serve_streams(host.node.clone(), incoming, MAX_VISITS, visit));
     }
     let host = Arc::clone(host);
     run_until_stop(listeners, async move {
-        while let Some(edge) = &host.urls.edge {
-            let Err(why) = edge.register(&host.node).await;
+        let Some(edge) = &host.urls.edge else { return };
+        let share = share(&host.node, edge.peer, host.node.id());
+        loop {
+            let Err(why) = edge.register(&host.node, &share).await;
             edge.state.send_modify(|state| *state = Err(why));
             sleep(RETRY_DELAY).await;
         }

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use aether_crdt::serve_streams;
 use aether_listener::{Listener, Tls};
-use aether_mesh::{Node, PeerId, Stream};
+use aether_mesh::{Node, PeerId, Share, Stream};
 use aether_node_api::problem::Problem;
 use aether_node_frame::{
     feature::Startup,
@@ -26,7 +27,7 @@ use tokio::{
 };
 
 use super::{
-    MAX_PATTERN, REGISTER, VISIT,
+    MAX_PATTERN, REGISTER, VISIT, share,
     tunnels::{Duplex, MAX_TUNNELS, Tunnels},
 };
 use crate::apps::{
@@ -37,7 +38,7 @@ use crate::apps::{
         proxy::Tunnel,
         refusal,
     },
-    run_until_stop, serve_streams,
+    run_until_stop,
     urls::Pattern,
 };
 
@@ -60,6 +61,7 @@ struct Edge {
 
 struct Home {
     pattern: Pattern,
+    share: Share,
     /// Each open registration has a receiver.
     registrations: watch::Sender<()>,
     tunnels: Tunnels,
@@ -97,21 +99,23 @@ pub(in crate::apps) async fn pass_visitors_on(
     let socket = TcpListener::bind(address).await.with_context(|| {
         format!("failed to bind to {address}; choose another address with --app-edge-listen")
     })?;
-    let home = |pattern| Home {
+    let home = |peer, pattern| Home {
         pattern,
+        share: share(start.node, start.node.id(), peer),
         registrations: watch::Sender::new(()),
         tunnels: Tunnels::default(),
         in_tunnels: Room::new(MAX_PAGES, MAX_REQUESTS),
         on_streams: Room::new(MAX_STREAM_PAGES, MAX_STREAM_REQUESTS),
     };
     let homes = settings.homes().map_err(Error::msg)?.into_iter();
-    let homes = homes.map(|(peer, pattern)| (peer, home(pattern))).collect();
+    let homes = homes.map(|(peer, pattern)| (peer, home(peer, pattern))).collect();
     let edge = Arc::new(Edge { node: start.node.clone(), homes });
 
-    let incoming = start.node.accept_streams(REGISTER).await?;
+    let incoming = start.node.accept_shared_streams(REGISTER).await?;
     let registrar = Arc::clone(&edge);
     let register = move |stream| Arc::clone(&registrar).register(stream);
-    run_until_stop(start.listeners, serve_streams(incoming, MAX_REGISTRATIONS, register));
+    let serving = serve_streams(start.node.clone(), incoming, MAX_REGISTRATIONS, register);
+    run_until_stop(start.listeners, serving);
 
     let router = Router::new().fallback(move |request: Request| async move {
         let present = refusal::presenter(request.headers());
@@ -123,9 +127,11 @@ pub(in crate::apps) async fn pass_visitors_on(
 
 impl Edge {
     async fn register(self: Arc<Self>, stream: Stream) -> Option<()> {
-        let home = self.homes.get(&stream.peer());
+        let peer = stream.peer();
+        let home = self.homes.get(&peer);
         let (mut writer, mut reader) = stream.into_frames(MAX_PATTERN);
         if let Some(home) = home {
+            home.share.accept(peer);
             home.tunnels.reset().await;
         }
         let _registration = home.map(|home| home.registrations.subscribe());
@@ -153,7 +159,7 @@ impl Edge {
         let permit = Arc::new(room.admit(request.headers().contains_key(header::UPGRADE)).await?);
         let stream: Box<dyn Duplex> = match opener {
             Some(opener) => Box::new(opener.open().await.ok_or_else(away)?),
-            None => Box::new(self.node.open_stream(*peer, VISIT).await.map_err(|_| away())?),
+            None => Box::new(self.node.open_shared_stream(*peer, VISIT).await.map_err(|_| away())?),
         };
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|_| away())?;

@@ -47,7 +47,7 @@ impl Tunnels {
     pub(super) async fn to(&self, node: &Node, home: PeerId) -> Option<Opener> {
         let mut shared = self.0.lock().await;
         if shared.as_ref().is_none_or(|shared| shared.sender.is_closed()) {
-            let stream = node.open_stream(home, TUNNELS).await.ok()?;
+            let stream = node.open_shared_stream(home, TUNNELS).await.ok()?;
             let mut builder = client::Builder::new(TokioExecutor::new());
             builder
                 .initial_stream_window_size(WINDOW)
