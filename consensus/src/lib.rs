@@ -77,6 +77,7 @@
 //! |---|---|
 //! | `env` | the clock and entropy |
 //! | `search` | whom to ask when a group looks for its members in the mesh |
+//! | `participants` | the members and outsiders that may be in a group, and streams to them |
 //! | `permits` | waiting for room in the channel of a driver's requests |
 //! | `clocks` | the voters' median clock, and jumps of time |
 //! | `simplex` | agreement on the order of blocks |
@@ -126,6 +127,8 @@ mod env;
 mod error;
 #[cfg(feature = "net")]
 mod group;
+#[cfg(feature = "net")]
+mod participants;
 #[cfg(feature = "net")]
 mod permits;
 #[cfg(feature = "net")]

@@ -3,6 +3,7 @@
 mod builder;
 mod closed_mesh;
 mod credentials;
+mod foreign;
 mod join;
 mod listen;
 mod private_mesh;

@@ -16,7 +16,7 @@ mod secret_file;
 
 use libp2p::PeerId;
 
-pub use self::error::{JoinError, SecretError};
+pub use self::error::{ForeignTicket, JoinError, SecretError};
 pub(crate) use self::{
     choice::{Choice, Chosen},
     line::{Line, Lines, Welcome},

@@ -68,7 +68,7 @@ use tokio::sync::watch;
 use tracing::Instrument as _;
 
 #[cfg(feature = "hosting")]
-pub(crate) use self::embedded::CATCH_UP_TIMEOUT;
+pub(crate) use self::embedded::{CATCH_UP_TIMEOUT, check_ticket};
 #[cfg(feature = "hosting")]
 pub(crate) use self::hosts::{HOST_TIMEOUT, HostCall, NoReply, Role};
 #[cfg(feature = "hosting")]
@@ -239,10 +239,15 @@ impl Edge {
             None => space.id().to_string()[..32].to_owned(),
         };
         let site = format!("cdn.{id}");
-        let (service, running) = EdgeService::of(node).await?;
         let mut state = State::default();
+        let known = KnownEdges::open(node, &site, &mut state.roster)?;
+        // A partner that has met the site's edges starts whoever answers.
+        if let Some(ticket) = partner.as_ref().filter(|_| known.is_empty()) {
+            node.check_ticket_seeds(&ticket.seeds).await?;
+        }
+        let (service, running) = EdgeService::of(node).await?;
         let inner = Inner {
-            known: KnownEdges::open(node, &site, &mut state.roster)?,
+            known,
             pins: Pins::new(node.blobs(), &site),
             author: Author::new(&node.id()),
             marks: PurgeMarks::open(node, &site)?,

@@ -17,7 +17,7 @@ use super::{
     table::{Records, Table},
     ticket::{Ticket, TicketError, TicketTarget},
 };
-use crate::env::random_nonce;
+use crate::{env::random_nonce, participants::Participants};
 
 /// A handle to the persistent list of a node's groups, including those still being founded. The
 /// list holds at most 32 groups.
@@ -97,7 +97,7 @@ impl Memberships {
     /// free. Joining is idempotent: later calls don't change `wants_vote`.
     ///
     /// # Errors
-    /// The ticket is invalid or for another mesh, or the list is full or can't be written.
+    /// The ticket is invalid or for another named mesh, or the list is full or can't be written.
     pub async fn join(
         &self,
         ticket: &Ticket,
@@ -106,17 +106,16 @@ impl Memberships {
         let table = self.table()?;
         // Validate the ticket: it may have been built by hand, and storing an out-of-bounds field
         // would make the list unreadable.
-        let (mesh, is_valid) = match &ticket.target {
-            TicketTarget::Draft(draft) => (draft.mesh, draft.is_in_bounds()),
-            TicketTarget::Genesis(genesis) => (genesis.mesh, genesis.id().is_ok()),
+        let id = ticket.target.id().ok_or(TicketError::Malformed)?;
+        let mesh = match &ticket.target {
+            TicketTarget::Draft(draft) => draft.mesh,
+            TicketTarget::Genesis(genesis) => genesis.mesh,
         };
-        if !is_valid {
-            return Err(TicketError::Malformed.into());
-        }
         if mesh != table.node.mesh() {
             return Err(FoundingError::Mesh);
         }
-        table.node.dial_all(ticket.seeds.clone()).await?;
+        let participants = Participants::new(&table.node, &id);
+        participants.share().dial(ticket.seeds.clone()).await?;
         let record = Membership::new(ticket.target.clone(), table.me(), wants_vote);
         let record = table.add(record).await?;
         table.serve().await?;
@@ -136,6 +135,7 @@ impl Memberships {
         let Some(record) = table.get(&key) else { return Ok(()) };
         // Decide by the caller's `membership`, not the stored record: if the group has started
         // since the caller read it, a validator must not leave without knowing that.
+        let ids = [key, record.id()];
         let mut founding = record.founding.filter(|_| membership.genesis.is_none());
         if let Some(founding) = &mut founding {
             let left = founding.leave(|hash| table.node.secret_key().sign(hash));
@@ -146,7 +146,10 @@ impl Memberships {
         if let Some(founding) = founding {
             table.announce_leave(&founding).await;
         }
-        Ok(())
+        for id in ids {
+            Participants::new(&table.node, &id).share().forget();
+        }
+        table.serve().await
     }
 
     /// Records that the [archive](Charter::archive) of the group with this key has been restored.

@@ -5,7 +5,7 @@ use aether_core::{
     wire::{Reader, Writer},
 };
 use aether_light::Genesis;
-use aether_mesh::{BlobId, Closed, Node, access::wall_now};
+use aether_mesh::{BlobId, Closed, Node, identity::peer_id};
 use aether_store::{Log, Opened, Store};
 
 use super::{
@@ -13,6 +13,7 @@ use super::{
     proto::{Draft, Founding, Stage, Transcript},
     ticket::{Ticket, TicketTarget},
 };
+use crate::env::wall;
 
 /// The name of the log.
 const NAME: &str = "group-list";
@@ -62,7 +63,8 @@ impl Membership {
     /// Signs any founding messages that are due. They must be persisted before they are sent.
     pub(super) fn advance(&mut self, key: &SecretKey) -> bool {
         let Some(founding) = &mut self.founding else { return false };
-        let has_advanced = founding.advance(wall_now().as_secs() * 1000, |hash| key.sign(hash));
+        // The milliseconds make the group's id harder to guess.
+        let has_advanced = founding.advance(wall(), |hash| key.sign(hash));
         if self.genesis.is_none() {
             self.genesis = founding.sealed().cloned();
         }
@@ -102,12 +104,17 @@ impl Membership {
     /// # Errors
     /// The node has stopped.
     pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
-        let target = match (&self.genesis, &self.founding) {
-            (Some(genesis), _) => TicketTarget::Genesis(genesis.clone()),
-            (None, Some(founding)) => TicketTarget::Draft(founding.draft().clone()),
+        let (target, validators): (_, Vec<_>) = match (&self.genesis, &self.founding) {
+            (Some(genesis), _) => {
+                let keys = genesis.validators.iter().map(|validator| validator.key);
+                (TicketTarget::Genesis(genesis.clone()), keys.collect())
+            }
+            (None, Some(founding)) => {
+                (TicketTarget::Draft(founding.draft().clone()), founding.joined().collect())
+            }
             (None, None) => unreachable!("{INVARIANT}"),
         };
-        Ticket::issue(node, target).await
+        Ticket::issue(node, target, validators.iter().map(peer_id).collect()).await
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -6,6 +6,7 @@ use aether_core::{Hash, PublicKey};
 use aether_mesh::Node;
 use aether_store::{Batch, CommitError, Durability, Log};
 use tokio::sync::{Mutex, Notify, OnceCell, watch};
+use tokio_util::sync::DropGuard;
 
 use super::{
     error::FoundingError,
@@ -25,6 +26,8 @@ pub(super) struct Table {
     /// published.
     pub(super) log: Mutex<Log>,
     pub(super) records: watch::Sender<Records>,
+    /// Ends the task that [attends](Self::serve) to each record.
+    pub(super) attended: Mutex<BTreeMap<Hash, DropGuard>>,
     /// Set once the node offers the founding service.
     pub(super) serving: OnceCell<()>,
     /// Signals that there is new founding state to send to peers.
@@ -39,6 +42,7 @@ impl Table {
             node: node.beside(),
             log: Mutex::new(log),
             records: watch::Sender::new(records.collect()),
+            attended: Mutex::default(),
             serving: OnceCell::new(),
             changed: Notify::new(),
         })

@@ -1,33 +1,28 @@
-//! The exchange of founding transcripts between nodes.
+//! The task that takes a node's foundings forward.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
     time::Duration,
 };
 
 use aether_core::{Hash, PublicKey};
 use aether_light::Genesis;
-use aether_mesh::{
-    Call, Closed, Failure, Node, PeerId, ServeError, Service, ServiceHandle, identity,
-};
+use aether_mesh::{Closed, identity};
 use aether_store::Durability;
-use ciborium::Value;
+use aether_task::Spawn as _;
 use futures::future::{BoxFuture, join_all};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     error::FoundingError,
+    exchange::{self, call_peer, error_chain},
+    membership::Membership,
     proto::{Founding, Stage, Transcript},
     table::{Records, Table},
 };
-use crate::{env::now, search::Search, storage::chain::Chain};
+use crate::{env::now, participants::Participants, search::Search, storage::chain::Chain};
 
-/// The name of the service that exchanges transcripts.
-const SERVICE: &str = "aether-groups";
-const ENDPOINT: &str = "tell";
-
-/// The timeout of one exchange.
-const DEADLINE: Duration = Duration::from_secs(5);
 /// The interval between exchanges while nothing changes here, since peers may have updates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -40,44 +35,55 @@ impl Table {
         }
     }
 
-    /// Starts the service once this node takes part in a founding.
+    /// Attends to the records that are new, and no longer to those that are gone.
     ///
-    /// Boxed, so that the service is compiled in this crate.
-    pub(super) fn serve(self: &Arc<Self>) -> BoxFuture<'_, Result<(), ServeError>> {
+    /// Boxed, so that the tasks are compiled in this crate.
+    pub(super) fn serve(self: &Arc<Self>) -> BoxFuture<'_, Result<(), FoundingError>> {
         Box::pin(async move {
-            if self.records.borrow().values().all(|record| record.founding.is_none()) {
-                return Ok(());
+            let mut attended = self.attended.lock().await;
+            let records = self.records.borrow().clone();
+            attended.retain(|key, _| records.contains_key(key));
+            for (key, record) in &records {
+                if let Entry::Vacant(entry) = attended.entry(*key) {
+                    entry.insert(self.attend(record).await?.drop_guard());
+                }
             }
-            let table = Arc::downgrade(self);
-            let handler = move |call: Call<Value>| {
-                let table = table.upgrade();
-                async move { table.ok_or(Closed)?.on_call(&call.caller, call.value).await }
-            };
-            let service =
-                Service::new().version(env!("CARGO_PKG_VERSION")).endpoint(ENDPOINT, handler);
-            let serve =
-                || async { self.node.serve(SERVICE, service).await.map(ServiceHandle::detach) };
-            self.serving.get_or_try_init(serve).await.copied()
+            if records.values().any(|record| record.founding.is_some()) {
+                self.offer_service().await?;
+            }
+            Ok(())
         })
     }
 
-    async fn on_call(&self, caller: &PeerId, value: Value) -> Result<Value, Failure> {
-        let wrong = || Failure::new(1, "malformed founding request: expected a hash and bytes");
-        let from = identity::public_key(caller).ok_or_else(wrong)?;
-        let [id, transcript] = <[Value; 2]>::try_from(value.into_array().map_err(|_| wrong())?)
-            .map_err(|_| wrong())?
-            .map(Value::into_bytes);
-        let id: [u8; 32] = id.map_err(|_| wrong())?.try_into().map_err(|_| wrong())?;
-        let transcript = Transcript::decode(&transcript.map_err(|_| wrong())?)?;
-        let transcript = self.on_transcript(&Hash::from_bytes(id), &from, transcript).await?;
-        let transcript = transcript
-            .ok_or_else(|| Failure::new(2, "the node is not taking part in founding this group"))?;
-        Ok(Value::Bytes(transcript.encode()))
+    /// Stays in touch with a record's participants, also while its group is closed, and answers
+    /// those of its founding. Returns the token that ends this.
+    async fn attend(self: &Arc<Self>, record: &Membership) -> Result<CancellationToken, Closed> {
+        let key = record.key();
+        let participants = Participants::new(&self.node, &key);
+        let mut incoming = None;
+        if record.founding.is_some() {
+            let channel = exchange::channel(&key);
+            incoming = Some(participants.listen_proved(&channel).await.map_err(|_| Closed)?);
+        }
+        let table = self.clone();
+        let attending = async move {
+            let answering = async {
+                table.answer_all(&key, incoming?).await;
+                Some(())
+            };
+            tokio::select! {
+                Some(()) = answering => {}
+                () = participants.node().stopping() => {}
+            }
+        };
+        let left = CancellationToken::new();
+        self.node.runtime().spawn_task(left.clone().run_until_cancelled_owned(attending));
+        Ok(left)
     }
 
     /// Merges a peer's transcript and signs any steps that are due. Returns the resulting
     /// transcript, which is on disk, or `None` if this node is not in that founding.
-    async fn on_transcript(
+    pub(super) async fn on_transcript(
         &self,
         id: &Hash,
         from: &PublicKey,
@@ -143,7 +149,7 @@ impl Table {
 
     /// Syncs the transcript of one founding. Participants contact the founder, and the founder
     /// contacts all participants. If the founder is unreachable they contact each other, and
-    /// failing that any node that offers the service. Returns the search for one, if it goes on.
+    /// failing that any node that may have the draft. Returns the search for one, if it goes on.
     async fn sync_founding(
         &self,
         founding: &Founding,
@@ -164,7 +170,9 @@ impl Table {
         if self.exchange_all(founding, &others).await || founding.is_founder() {
             return None;
         }
-        let round = search.next_round(now(), self.servers().await);
+        let known = Participants::new(&self.node, founding.id()).to_ask().await;
+        let round =
+            search.next_round(now(), known.iter().filter_map(identity::public_key).collect());
         self.exchange_all(founding, &round).await;
         Some(search)
     }
@@ -184,14 +192,6 @@ impl Table {
         has_reply
     }
 
-    /// Returns the other nodes that offer the service.
-    async fn servers(&self) -> Vec<PublicKey> {
-        let services = self.node.services().await.unwrap_or_default();
-        let serving = services.iter().filter(|it| it.service == SERVICE);
-        let others = serving.filter_map(|it| identity::public_key(&it.peer));
-        others.filter(|key| *key != self.me()).collect()
-    }
-
     async fn exchange(&self, founding: &Founding, key: &PublicKey) -> Result<(), String> {
         let transcript = call_peer(&self.node, founding, key).await?;
         let merged = self.on_transcript(founding.id(), key, transcript).await;
@@ -207,25 +207,4 @@ impl Table {
         let heard = join_all(calls).await.iter().filter(|answer| answer.is_ok()).count();
         tracing::info!(heard, of = others.len(), "abandoned founding a group");
     }
-}
-
-/// Sends the transcript to a peer, and returns the peer's transcript.
-async fn call_peer(
-    node: &Node,
-    founding: &Founding,
-    key: &PublicKey,
-) -> Result<Transcript, String> {
-    let transcript = Value::Bytes(founding.transcript().encode());
-    let request = Value::Array(vec![Value::Bytes(founding.id().as_bytes().to_vec()), transcript]);
-    let call = node.client(SERVICE).call::<Value>(ENDPOINT, &request);
-    let call = call.peer(&identity::peer_id(key)).deadline(DEADLINE).idempotent();
-    let answer = call.await.map_err(|error| error_chain(&error))?;
-    let bytes = answer.into_bytes().map_err(|_| "malformed reply: expected bytes".to_owned())?;
-    Transcript::decode(&bytes).map_err(|error| error_chain(&error))
-}
-
-/// Formats an error with its sources.
-fn error_chain(error: &dyn std::error::Error) -> String {
-    let chain = std::iter::successors(Some(error), |error| (*error).source());
-    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

@@ -3,21 +3,20 @@
 use std::{fmt, str::FromStr};
 
 use aether_core::{
-    Domain,
+    Domain, Hash,
     envelope::{Checksum, Envelope, EnvelopeError},
     wire::{Reader, Writer},
 };
 use aether_light::Genesis;
-use aether_mesh::{Closed, Multiaddr, Node};
+use aether_mesh::{Closed, Multiaddr, Node, PeerId};
 
 use super::proto::Draft;
+use crate::participants::Participants;
 
 const CHECKSUM: Checksum = Checksum::OfBytes(Domain::new("aether 2026-12 group ticket v1"), 4);
 pub(crate) const PREFIX: &str = "group-";
 /// The maximum number of seeds in a ticket.
-const MAX_SEEDS: usize = 8;
-/// The maximum number of other nodes whose address goes into a ticket.
-const MAX_OTHER_SEEDS: usize = 3;
+pub(crate) const MAX_SEEDS: usize = 8;
 const MAX_FIELD: usize = u16::MAX as usize;
 
 /// The group that a ticket refers to.
@@ -27,6 +26,16 @@ pub enum TicketTarget {
     Draft(Draft),
     /// A group that has started. Its genesis is the trust anchor for verifying proofs.
     Genesis(Genesis),
+}
+
+impl TicketTarget {
+    /// Returns the id of the draft or the group, or `None` if a field is out of bounds.
+    pub(super) fn id(&self) -> Option<Hash> {
+        match self {
+            Self::Draft(draft) => draft.is_in_bounds().then(|| draft.id()),
+            Self::Genesis(genesis) => Some(*genesis.id().ok()?.as_hash()),
+        }
+    }
 }
 
 /// An invitation to a group, with the addresses of a member node.
@@ -57,9 +66,14 @@ impl Ticket {
     }
 
     /// Creates a ticket with this node's addresses and those of a few other nodes, so that its
-    /// holder can still reach the mesh when this node is gone.
-    pub(crate) async fn issue(node: &Node, target: TicketTarget) -> Result<Self, Closed> {
-        Ok(Self::new(target, seeds_of(node).await?))
+    /// holder can still reach the group when this node is gone.
+    pub(crate) async fn issue(
+        node: &Node,
+        target: TicketTarget,
+        validators: Vec<PeerId>,
+    ) -> Result<Self, Closed> {
+        let id = target.id().expect("the group is valid");
+        Ok(Self::new(target, Participants::new(node, &id).seeds(validators).await?))
     }
 
     /// Parses a ticket from its text form, ignoring case and line breaks.
@@ -104,16 +118,6 @@ impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&to_text(PREFIX, &write(self)?.finish()))
     }
-}
-
-/// Returns this node's addresses and those of a few other nodes.
-pub(crate) async fn seeds_of(node: &Node) -> Result<Vec<Multiaddr>, Closed> {
-    let mut seeds = node.ticket_addresses().await?;
-    let others = node.members().await?.into_iter();
-    let others = others.filter_map(|it| it.addresses.into_iter().next()?.with_p2p(it.peer).ok());
-    seeds.extend(others.take(MAX_OTHER_SEEDS));
-    seeds.truncate(MAX_SEEDS);
-    Ok(seeds)
 }
 
 pub(crate) fn write_seeds(writer: &mut Writer, seeds: &[Multiaddr]) {
@@ -172,7 +176,7 @@ pub enum TicketError {
 
 #[cfg(test)]
 mod tests {
-    use aether_core::{Hash, MeshId, SecretKey};
+    use aether_core::{MeshId, SecretKey};
     use aether_light::{Validator, Validators};
 
     use super::*;

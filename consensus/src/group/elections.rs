@@ -10,6 +10,7 @@ use crate::{
     elections::proto::ballots::{Ballot, BallotError, Election, Motion},
     error::SubmitError,
     execution::machine::{Context, State, StateMachine},
+    participants::Participants,
 };
 
 /// The interval at which a candidate checks for its nomination.
@@ -70,8 +71,9 @@ impl<S: StateMachine> Group<S> {
         let newcomer = motion.comes.map(|it| it.key).filter(is_new);
         let checked = status.check_quorum(motion, newcomer);
         let (Err(_), Some(newcomer)) = (&checked, newcomer) else { return checked };
-        let name = links::stream_name(&self.member.link_id);
-        let probe = node.open_stream(peer_id(&newcomer), &name);
+        let channel = links::channel(&self.member.link_id);
+        let participants = Participants::new(node, self.id().as_hash());
+        let probe = participants.open(peer_id(&newcomer), &channel);
         match tokio::time::timeout(PROBE_TIMEOUT, probe).await {
             Ok(Ok(_)) => status.check_motion(motion),
             _ => checked,

@@ -66,7 +66,7 @@ impl ErasedGroup {
             if genesis.mesh != node.mesh() {
                 return Err(OpenError::Mesh);
             }
-            let questions = survey::listen(&node.beside(), &id).await?;
+            let questions = survey::listen(node, &id).await?;
             let anchor = Anchor::load(node.store(), &id)?;
             let link_id = anchor.link_id(&id);
             let (requests, receiver) = mpsc::channel(MAX_REQUESTS);

@@ -34,6 +34,7 @@ use crate::{
         reader::Reader,
         replies::Answer,
     },
+    participants::Participants,
 };
 
 /// A handle to a member of a group. The group's validators agree on an order of commands, and each
@@ -102,7 +103,8 @@ impl<R> Sent<R> {
 impl<S: StateMachine> Group<S> {
     /// Opens a group, resuming from the node's store or starting from the genesis. The node must be
     /// able to reach the validators by their ids. The genesis must be identical on all members:
-    /// [`found`](Self::found) and [`join`](Self::join) take care of that.
+    /// [`found`](Self::found) and [`join`](Self::join) take care of that. Whoever knows or
+    /// guesses the genesis can follow the group, even from outside a private mesh.
     ///
     /// On an empty store, a validator takes the group for new unless a connected node has blocks.
     /// After a lost disk, [`join`](Self::join) by a ticket instead, which never does.
@@ -300,7 +302,8 @@ impl<S: StateMachine> Group<S> {
     /// The member stopped.
     pub async fn health(&self, node: &Node) -> Result<Health, SubmitError> {
         let (status, progress, concerns, history) = self.member.request(Request::Health).await?;
-        Ok(Health::observe(node, status, progress, concerns).await.with(history))
+        let participants = Participants::new(node, self.id().as_hash());
+        Ok(Health::observe(&participants, status, progress, concerns).await.with(history))
     }
 
     /// Like [`health`](Self::health), without asking the node which validators are silent or alive.

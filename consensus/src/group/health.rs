@@ -12,6 +12,7 @@ use super::status::{Progress, Status};
 use crate::{
     comparison::proto::{Concern, Halt},
     history::proto::History,
+    participants::Participants,
 };
 
 /// A peer is pinged after ten seconds of silence, so a silence this long is a loss.
@@ -56,7 +57,7 @@ pub enum Condition {
     /// only one link, and the other validators may be behind NATs.
     FollowingFew,
     /// Only this many validators are linked to this follower or alive in the mesh's roster, and
-    /// they are no quorum.
+    /// they are no quorum. Validators outside a private mesh count as alive.
     TooFewUp(usize),
     /// The linked validators that vote, or that [answer](Progress::is_unanswered), are no quorum.
     #[default]
@@ -118,15 +119,15 @@ impl Health {
 
     /// Judges a member by its own reports, and by what its node knows of the validators.
     pub(super) async fn observe(
-        node: &Node,
+        participants: &Participants,
         mut status: Status,
         progress: Progress,
         concerns: Vec<Concern>,
     ) -> Self {
-        status.unlink_silent(node);
+        status.unlink_silent(participants.node());
         // A follower may be unable to reach validators that work, so it asks the mesh's roster.
-        let roster = if status.place.is_none() { node.members().await.ok() } else { None };
-        let alive = roster.map(|members| members.iter().map(|member| member.peer).collect());
+        let alive =
+            if status.place.is_none() { participants.maybe_alive().await.ok() } else { None };
         Self::judge(&status, progress, concerns, alive.as_ref())
     }
 

@@ -4,7 +4,7 @@ use std::{convert::Infallible, error::Error};
 
 use aether_core::Hash;
 use aether_light::Genesis;
-use aether_mesh::{Closed, Node};
+use aether_mesh::{Closed, Node, identity::peer_id};
 use futures::future::BoxFuture;
 
 use super::{handle::Group, options::Options};
@@ -138,8 +138,9 @@ impl<S: StateMachine> Group<S> {
     /// [`PinnedTicket`](crate::PinnedTicket), and [accept](crate::PinnedTicket::accept) that first.
     ///
     /// # Errors
-    /// The ticket is for another mesh, the founding was aborted, or the group can't be opened. A
-    /// node without blocks is also refused if the ticket's seeds have a recovery that it lacks.
+    /// The ticket is for another named mesh, the founding was aborted, or the group can't be
+    /// opened. A node without blocks is also refused if the ticket's seeds have a recovery that it
+    /// lacks.
     pub async fn join(
         node: &Node,
         ticket: &Ticket,
@@ -242,7 +243,11 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The node has stopped.
     pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
-        Ticket::issue(node, TicketTarget::Genesis(self.genesis().clone())).await
+        // A member that has stopped still has its genesis.
+        let current = self.status().await.map(|status| status.validators);
+        let validators = current.as_ref().unwrap_or(&self.genesis().validators);
+        let validators = validators.iter().map(|validator| peer_id(&validator.key)).collect();
+        Ticket::issue(node, TicketTarget::Genesis(self.genesis().clone()), validators).await
     }
 }
 

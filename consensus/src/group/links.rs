@@ -34,7 +34,7 @@ use std::{
 
 use aether_core::{PublicKey, backoff::Backoff};
 use aether_light::{GroupId, Validators};
-use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
+use aether_mesh::{PeerId, Stream, identity::peer_id};
 use aether_task::JoinSet;
 use futures::{
     StreamExt as _,
@@ -52,7 +52,8 @@ pub(super) use self::{peers::Peers, slow_frames::SlowFrames};
 use super::redial::reconnected;
 use crate::{
     env::now,
-    recovery::survey::{MAX_AT_ONCE, known_peers},
+    participants::{Channel, Listener, Participants},
+    recovery::survey::MAX_AT_ONCE,
     search::Search,
     simplex::proto::message::MAX_MESSAGE,
     storage::short_id,
@@ -102,9 +103,9 @@ pub(super) fn frame(kind: u8, bytes: &[u8]) -> Bytes {
     [&[kind], bytes].concat().into()
 }
 
-/// Returns the name of a group's streams.
-pub(super) fn stream_name(group: &GroupId) -> String {
-    format!("group/1/{}", short_id(group))
+/// Returns the channel of the links that have this id.
+pub(super) fn channel(link_id: &GroupId) -> Channel {
+    Channel { name: format!("group/1/{}", short_id(link_id)), id: *link_id.as_hash() }
 }
 
 /// An event from a link to the driver.
@@ -165,8 +166,8 @@ pub(super) struct EventSink {
 
 /// The task that opens outgoing links and accepts incoming ones.
 pub(super) struct Links {
-    node: Node,
-    name: String,
+    participants: Participants,
+    channel: Channel,
     me: PublicKey,
     targets: watch::Receiver<LinkTargets>,
     inbound: EventSink,
@@ -200,19 +201,19 @@ fn peers_to_dial(set: &Validators, me: &PublicKey) -> impl Iterator<Item = PeerI
 
 impl Links {
     pub(super) fn new(
-        node: Node,
-        name: String,
+        participants: Participants,
+        channel: Channel,
         targets: watch::Receiver<LinkTargets>,
         inbound: EventSink,
     ) -> Self {
-        let me = node.secret_key().public();
-        Self { node, name, me, targets, inbound }
+        let me = participants.node().secret_key().public();
+        Self { participants, channel, me, targets, inbound }
     }
 
     /// Boxed, so that the links are compiled in this crate.
     pub(super) fn run(
         mut self,
-        incoming: Incoming,
+        incoming: Listener,
         ended: CancellationToken,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -223,12 +224,12 @@ impl Links {
         })
     }
 
-    async fn maintain(&mut self, mut incoming: Incoming) {
+    async fn maintain(&mut self, mut incoming: Listener) {
         let (mut tasks, mut dialing) = (JoinSet::new(), BTreeSet::new());
         let mut number = 0_u64;
-        tasks.spawn(self.dialer(self.node.id()).discover().in_current_span());
+        tasks.spawn(self.dialer(peer_id(&self.me)).discover().in_current_span());
         if self.targets.borrow().searches {
-            tasks.spawn(self.dialer(self.node.id()).search().in_current_span());
+            tasks.spawn(self.dialer(peer_id(&self.me)).search().in_current_span());
         }
         loop {
             let set = self.targets.borrow_and_update().validators.clone();
@@ -255,16 +256,17 @@ impl Links {
     }
 
     fn dialer(&self, peer: PeerId) -> Dialer {
-        let (node, name, me) = (self.node.clone(), self.name.clone(), self.me);
+        let participants = self.participants.clone();
+        let channel = self.channel.clone();
         let (targets, inbound) = (self.targets.clone(), self.inbound.clone());
-        Dialer { node, name, me, peer, targets, inbound }
+        Dialer { participants, channel, me: self.me, peer, targets, inbound }
     }
 }
 
 /// A task that maintains an outgoing link to another member.
 struct Dialer {
-    node: Node,
-    name: String,
+    participants: Participants,
+    channel: Channel,
     me: PublicKey,
     peer: PeerId,
     targets: watch::Receiver<LinkTargets>,
@@ -282,7 +284,7 @@ impl Dialer {
             peers_to_dial(&targets.validators, &self.me).any(|peer| peer == self.peer)
         };
         while !self.inbound.events.is_closed() && opens() {
-            match self.node.open_stream(self.peer, &self.name).await {
+            match self.participants.open(self.peer, &self.channel).await {
                 Ok(stream) => {
                     number += 2;
                     let opened = now();
@@ -296,14 +298,15 @@ impl Dialer {
                     tracing::debug!(peer = %self.peer, %error, "failed to connect to a member");
                 }
             }
-            if timeout(backoff.next_delay(), reconnected(&self.node, self.peer)).await.is_ok() {
+            let is_back = reconnected(self.participants.node(), self.peer);
+            if timeout(backoff.next_delay(), is_back).await.is_ok() {
                 backoff.reset();
             }
         }
         Some(self.peer)
     }
 
-    /// Links to the mesh's nodes outside the validator set that have the group open. They may be
+    /// Links to the nodes outside the validator set that have the group open. They may be
     /// the validators of a later epoch, which have no reason to dial this node.
     async fn search(self) -> Option<PeerId> {
         let mut others = self.known().await?;
@@ -311,7 +314,7 @@ impl Dialer {
         for validator in self.targets.borrow().validators.iter() {
             others.remove(&peer_id(&validator.key));
         }
-        let open = |peer| timeout(SEARCH_TIMEOUT, self.node.open_stream(peer, &self.name));
+        let open = |peer| timeout(SEARCH_TIMEOUT, self.participants.open(peer, &self.channel));
         let opened = stream::iter(others).map(open).buffer_unordered(MAX_AT_ONCE);
         let opened = opened.filter_map(|stream| ready(stream.ok().and_then(Result::ok)));
         let streams: Vec<Stream> = opened.take(MAX_FOUND).collect().await;
@@ -321,32 +324,32 @@ impl Dialer {
         None
     }
 
-    /// Returns the mesh's other nodes. A node that has just started gets a moment to reach a seed,
+    /// Returns the nodes to search. A node that has just started gets a moment to reach a seed,
     /// and to learn the roster from it.
     async fn known(&self) -> Option<BTreeSet<PeerId>> {
+        let node = self.participants.node();
         let deadline = now() + SEARCH_TIMEOUT;
-        let mut known = known_peers(&self.node).await;
-        while !self.node.config().seeds.is_empty() && now() < deadline {
+        let mut known = self.participants.to_ask().await;
+        while !node.config().seeds.is_empty() && now() < deadline {
             tokio::time::sleep(MIN_BACKOFF).await;
-            let before = std::mem::replace(&mut known, known_peers(&self.node).await);
-            if before == known && !self.node.members().await.ok()?.is_empty() {
+            let before = std::mem::replace(&mut known, self.participants.to_ask().await);
+            if before == known && !node.members().await.ok()?.is_empty() {
                 break;
             }
         }
         Some(known)
     }
 
-    /// Probes the mesh's live nodes, a few at a time, whenever there is no link.
+    /// Probes the nodes that may have the group, a few at a time, whenever there is no link.
     async fn discover(mut self) -> Option<PeerId> {
         let mut search = Search::default();
         while self.targets.wait_for(|targets| targets.is_alone).await.is_ok() {
-            let members = self.node.members().await.ok()?;
-            let members = members.into_iter().map(|member| member.peer).collect();
-            for other in search.next_round(now(), members) {
+            let others = Vec::from_iter(self.participants.to_ask().await);
+            for other in search.next_round(now(), others) {
                 if !self.targets.borrow().is_alone {
                     break;
                 }
-                if let Ok(stream) = self.node.open_stream(other, &self.name).await {
+                if let Ok(stream) = self.participants.open(other, &self.channel).await {
                     run_link(stream, 0, self.inbound.clone()).await;
                 }
             }

@@ -9,7 +9,7 @@ use std::{
 use aether_core::PublicKey;
 use aether_light::{Checkpoint, GroupId};
 use aether_mesh::{
-    Incoming, Multiaddr, Node, PeerId,
+    Multiaddr, Node, PeerId,
     identity::{peer_id, public_key},
 };
 use aether_task::Spawn as _;
@@ -22,6 +22,7 @@ use crate::{
     execution::machine::StateMachine,
     founding::error::FoundingError,
     member::proto::Anchor,
+    participants::{Listener, Participants},
     recovery::{
         closed::ClosedGroup,
         error::RecoveryError,
@@ -50,8 +51,9 @@ impl<S: StateMachine> Group<S> {
         self.pin(node, self.member.request(Request::Checkpoint).await??).await
     }
 
-    /// Asks the mesh for its copies of the group, and plans a recovery from this member's. Changes
-    /// nothing. If `validators` is empty, they are this member and the current ones that answer.
+    /// Asks other nodes for their copies of the group, and plans a recovery from this member's.
+    /// Changes nothing. If `validators` is empty, they are this member and the current ones that
+    /// answer.
     ///
     /// # Errors
     /// The validators are invalid, or the member stopped.
@@ -131,7 +133,7 @@ impl ErasedGroup {
         validators: &'a [PublicKey],
     ) -> BoxFuture<'a, Result<RecoveryPlan, RecoveryError>> {
         Box::pin(async move {
-            let known = survey::known_peers(node).await;
+            let known = Participants::new(node, self.id.as_hash()).to_ask().await;
             let current = self.status().await?.validators;
             let current: BTreeSet<_> = current.iter().map(|one| peer_id(&one.key)).collect();
             let mut peers = &known | &current;
@@ -162,7 +164,7 @@ impl ErasedGroup {
 
 /// The task that answers surveys, and watches for a recovery elsewhere.
 pub(super) struct Surveyor {
-    node: Node,
+    participants: Participants,
     group: GroupId,
     /// Weak, because the driver stops when the last handle is dropped.
     requests: mpsc::WeakSender<Request>,
@@ -173,7 +175,7 @@ pub(super) struct Surveyor {
 impl Surveyor {
     pub(super) fn new(node: &Node, group: GroupId, requests: &mpsc::Sender<Request>) -> Self {
         Self {
-            node: node.beside(),
+            participants: Participants::new(node, group.as_hash()),
             group,
             requests: requests.downgrade(),
             lookout: Mutex::default(),
@@ -182,8 +184,8 @@ impl Surveyor {
     }
 
     /// Runs on the node until `ended`. The node's shutdown waits for it.
-    pub(super) fn spawn(self, questions: Incoming, ended: BoxFuture<'static, ()>) {
-        self.node.runtime().clone().spawn_task(async move {
+    pub(super) fn spawn(self, questions: Listener, ended: BoxFuture<'static, ()>) {
+        self.participants.node().runtime().clone().spawn_task(async move {
             tokio::select! {
                 () = self.answer(questions) => {}
                 () = self.watch() => {}
@@ -199,7 +201,7 @@ impl Surveyor {
         answer.await.ok()
     }
 
-    async fn answer(&self, mut questions: Incoming) {
+    async fn answer(&self, mut questions: Listener) {
         let mut answers = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -237,14 +239,14 @@ impl Surveyor {
         let unlinked: Vec<_> = keys.filter(|key| !status.is_up(key)).collect();
         let mut known = Vec::new();
         if own.recoveries > 0 || !unlinked.is_empty() {
-            known.extend(survey::known_peers(&self.node).await.iter().filter_map(public_key));
+            known.extend(self.participants.to_ask().await.iter().filter_map(public_key));
         }
         let mut suspects: Vec<_> = unlinked.into_iter().filter(|key| known.contains(key)).collect();
         suspects.extend(last.recovered.into_iter().chain(last.left_behind));
         known.retain(|key| own.recoveries > 0 && status.validators.index(key).is_none());
         let asked = self.lookout().next_round(suspects, &known);
         let peers = asked.iter().map(peer_id).collect();
-        Some(Split::new(&own, &survey::ask(&self.node, self.group, peers).await))
+        Some(Split::new(&own, &survey::ask(self.participants.node(), self.group, peers).await))
     }
 
     fn lookout(&self) -> MutexGuard<'_, Lookout> {

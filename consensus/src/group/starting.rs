@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::{erased::ErasedGroup, task::requests::Request};
-use crate::recovery::survey;
+use crate::{participants::Participants, recovery::survey};
 
 /// The pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -68,9 +68,10 @@ fn may_be_handmade(validators: &Validators, seeds: &[Multiaddr]) -> bool {
 async fn is_new(node: &Node, group: GroupId, validators: &Validators) -> bool {
     let mut others: BTreeSet<_> = validators.iter().map(|one| peer_id(&one.key)).collect();
     others.remove(&node.id());
+    let participants = Participants::new(node, group.as_hash());
     loop {
         tokio::time::sleep(PAUSE).await;
-        let known = survey::known_peers(node).await;
+        let known = participants.to_ask().await;
         let copies = survey::ask(node, group, &known | &others).await;
         if copies.iter().any(|copy| copy.height > 0 || copy.recoveries > 0) {
             return false;

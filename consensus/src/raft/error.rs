@@ -1,6 +1,7 @@
 //! Errors of opening a Raft group.
 
 use aether_core::wire::WireError;
+use aether_mesh::private_mesh::ForeignTicket;
 use aether_store::{CommitError, KeyspaceError, LogError, ReadError};
 
 use super::proto::ConfigError;
@@ -43,6 +44,9 @@ pub enum OpenError {
     /// The ticket is for another mesh.
     #[error("the ticket is for a different mesh than this node's")]
     Mesh,
+    /// The ticket is of another private mesh.
+    #[error(transparent)]
+    Foreign(#[from] ForeignTicket),
     /// The node is in another group of that name.
     #[error("this node is already in a different group named {name}: leave that group first")]
     Exists {

@@ -29,7 +29,8 @@ use crate::{
         erased::downcast,
         machine::{Applied, StateMachine, View},
     },
-    founding::ticket::seeds_of,
+    founding::ticket::MAX_SEEDS,
+    participants::mesh_seeds,
     permits,
 };
 
@@ -451,7 +452,9 @@ impl<S> RaftGroup<S> {
         let others = membership.members().map(|id| id.node).filter(|node| *node != me.node);
         let contacts = [me.node].into_iter().chain(others).take(MAX_CONTACTS).collect();
         let invitation = Invitation { contacts, ..Invitation::clone(&self.opened.group) };
-        Ok(Ticket { mesh: node.mesh(), invitation, seeds: seeds_of(node).await? })
+        let mut seeds = mesh_seeds(node).await?;
+        seeds.truncate(MAX_SEEDS);
+        Ok(Ticket { mesh: node.mesh(), invitation, seeds })
     }
 
     /// Stops this member, which affects all its handles. On return the group can be reopened.

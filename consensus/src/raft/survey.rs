@@ -18,7 +18,7 @@ use super::{
     report::Report,
     ticket::{Invitation, Secret, Ticket},
 };
-use crate::env::random_nonce;
+use crate::{env::random_nonce, participants};
 
 /// The maximum number of nodes that are asked at a time.
 const MAX_ASKED: usize = 128;
@@ -108,11 +108,9 @@ pub async fn survey(
     Ok(health)
 }
 
-/// Returns the other nodes of the mesh: its members, and connected peers that aren't listed yet.
+/// Returns the keys of the mesh's other members.
 pub(super) async fn mesh_nodes(node: &Node) -> Result<BTreeSet<PublicKey>, OpenError> {
-    let members = node.members().await?.into_iter().map(|member| member.peer);
-    let connected = node.status().await?.connections.into_iter().map(|connection| connection.peer);
-    Ok(members.chain(connected).filter_map(|peer| public_key(&peer)).collect())
+    Ok(participants::members(node).await?.iter().filter_map(public_key).collect())
 }
 
 /// Returns the other nodes of the mesh that report being in a group of this name, excluding

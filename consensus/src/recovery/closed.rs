@@ -2,7 +2,7 @@
 
 use aether_core::Hash;
 use aether_light::{Applied, Checkpoint, Genesis, GroupId};
-use aether_mesh::{Incoming, Node};
+use aether_mesh::{Multiaddr, Node};
 use aether_store::{Batch, Durability};
 
 use super::{
@@ -16,6 +16,7 @@ use crate::{
     env::{random_nonce, wall},
     error::OpenError,
     member::proto::Anchor,
+    participants::{Listener, Participants},
     simplex::proto::record::Record,
     storage::{
         chain::{Chain, FOLDER, RESTORING, row},
@@ -54,7 +55,7 @@ pub(crate) struct ClosedGroup<'a> {
     genesis: &'a Genesis,
     group: GroupId,
     anchor: Anchor,
-    _lock: Incoming,
+    _lock: Listener,
 }
 
 impl<'a> ClosedGroup<'a> {
@@ -66,6 +67,12 @@ impl<'a> ClosedGroup<'a> {
         let lock = survey::listen(node, &group).await?;
         let anchor = Anchor::load(node.store(), &group)?;
         Ok(Self { node, genesis, group, anchor, _lock: lock })
+    }
+
+    /// Dials a ticket's seeds, and remembers them as participants.
+    pub(super) async fn dial(&self, seeds: Vec<Multiaddr>) -> Result<(), OpenError> {
+        let participants = Participants::new(self.node, self.group.as_hash());
+        participants.share().dial(seeds).await.map_err(|_| OpenError::Closed)
     }
 
     /// Trusts a recovery after the copy's last block, and returns the checkpoint that has it.
@@ -165,7 +172,8 @@ impl<'a> ClosedGroup<'a> {
     }
 
     async fn source(&self, anchor: &Anchor) -> Result<Survivor, RecoveryError> {
-        let others = survey::ask(self.node, self.group, survey::known_peers(self.node).await).await;
+        let known = Participants::new(self.node, self.group.as_hash()).to_ask().await;
+        let others = survey::ask(self.node, self.group, known).await;
         let source = proto::source(&others, &anchor.lineage(&self.group));
         source.copied().ok_or(RecoveryError::NoOtherCopy)
     }

@@ -1,4 +1,4 @@
-//! Asking the nodes of the mesh for their copies of a group.
+//! Asking other nodes for their copies of a group.
 //!
 //! A member answers each stream with one frame, a [`Survivor`]. The group's links can't serve for
 //! this: followers have none to each other, nor have members on two sides of a recovery.
@@ -6,12 +6,16 @@
 use std::{collections::BTreeSet, future::ready, time::Duration};
 
 use aether_light::GroupId;
-use aether_mesh::{AcceptError, Incoming, Multiaddr, Node, PeerId, Stream, identity::public_key};
+use aether_mesh::{AcceptError, Multiaddr, Node, PeerId, Stream, identity::public_key};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use tokio::time::timeout;
 
 use super::proto::Survivor;
-use crate::{error::OpenError, storage::short_id};
+use crate::{
+    error::OpenError,
+    participants::{Channel, Listener, Participants},
+    storage::short_id,
+};
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -19,13 +23,14 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) const MAX_AT_ONCE: usize = 64;
 const MAX_FRAME: usize = 1024;
 
-fn stream_name(group: &GroupId) -> String {
-    format!("group-copy/1/{}", short_id(group))
+fn channel(group: &GroupId) -> Channel {
+    Channel { name: format!("group-copy/1/{}", short_id(group)), id: *group.as_hash() }
 }
 
 /// Starts taking questions. Only one caller at a time can, so this also locks the group's data.
-pub(crate) async fn listen(node: &Node, group: &GroupId) -> Result<Incoming, OpenError> {
-    node.accept_streams_when_free(&stream_name(group)).await.map_err(|error| match error {
+pub(crate) async fn listen(node: &Node, group: &GroupId) -> Result<Listener, OpenError> {
+    let participants = Participants::new(node, group.as_hash());
+    participants.listen(&channel(group)).await.map_err(|error| match error {
         AcceptError::Taken { .. } => OpenError::Taken,
         _ => OpenError::Closed,
     })
@@ -40,14 +45,6 @@ pub(crate) async fn answer(stream: Stream, own: Survivor) {
     };
     // A peer that gets no answer treats this member as missing.
     let _ = timeout(TIMEOUT, answering).await;
-}
-
-/// Returns the nodes that are alive or connected.
-pub(crate) async fn known_peers(node: &Node) -> BTreeSet<PeerId> {
-    let members = node.members().await.unwrap_or_default();
-    let connections = node.status().await.map(|status| status.connections).unwrap_or_default();
-    let connected = connections.iter().map(|connection| connection.peer);
-    members.iter().map(|member| member.peer).chain(connected).collect()
 }
 
 /// Returns the answers of those of `peers` that have the group open.
@@ -80,7 +77,8 @@ pub(crate) fn ask_first<'a>(
 
 async fn ask_one(node: &Node, group: GroupId, peer: PeerId) -> Option<Survivor> {
     let asking = async {
-        let stream = node.open_stream(peer, &stream_name(&group)).await.ok()?;
+        let participants = Participants::new(node, group.as_hash());
+        let stream = participants.open(peer, &channel(&group)).await.ok()?;
         let (_writer, mut reader) = stream.into_frames(MAX_FRAME);
         let frame = reader.next().await.ok()??;
         Survivor::decode(public_key(&peer)?, &frame).ok()

@@ -97,13 +97,14 @@ impl PinnedTicket {
     /// # Errors
     /// No member has a copy to replace it with, the group is open, or storage fails.
     pub async fn accept_discarding(&self, node: &Node) -> Result<(), RecoveryError> {
-        node.dial_all(self.ticket.seeds.clone()).await.map_err(|_| OpenError::Closed)?;
         self.accept_with(node, true).await
     }
 
     async fn accept_with(&self, node: &Node, may_discard: bool) -> Result<(), RecoveryError> {
         let Some(genesis) = self.genesis() else { return Ok(()) };
-        ClosedGroup::lock(node, genesis).await?.accept(&self.checkpoint, may_discard).await
+        let closed = ClosedGroup::lock(node, genesis).await?;
+        closed.dial(self.ticket.seeds.clone()).await?;
+        closed.accept(&self.checkpoint, may_discard).await
     }
 }
 

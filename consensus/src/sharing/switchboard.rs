@@ -1,5 +1,6 @@
 //! Streams to mempools. A node accepts only so many stream names, so its mempools share one. The
-//! first frame on a stream is the id by which the group's members link.
+//! first frame on a stream is the id by which the group's members link. An outsider's stream has
+//! proved that id instead.
 
 use std::{
     collections::BTreeMap,
@@ -20,6 +21,7 @@ use tokio::{
 };
 
 use super::proto::MAX_FRAME;
+use crate::participants::{Channel, Participants, needs_proof};
 
 const NAME: &str = "group-pool/1";
 /// How long a stream may take to name its group, and how many may be about to. That is more than
@@ -38,12 +40,35 @@ pub(super) struct Line {
 }
 
 impl Line {
-    pub(super) async fn open(node: &Node, peer: PublicKey, group: &GroupId) -> Option<Self> {
-        let stream = node.open_stream(peer_id(&peer), NAME).await.ok()?;
-        let (mut writer, reader) = stream.into_frames(MAX_FRAME);
-        writer.send(group.as_hash().as_bytes().to_vec().into()).await.ok()?;
+    pub(super) fn new(stream: Stream) -> Option<Self> {
+        let peer = public_key(&stream.peer())?;
+        let (writer, reader) = stream.into_frames(MAX_FRAME);
         Some(Self { peer, writer, reader })
     }
+
+    pub(super) async fn open(
+        participants: &Participants,
+        peer: PublicKey,
+        group: &GroupId,
+    ) -> Option<Self> {
+        let peer = peer_id(&peer);
+        match participants.node().open_stream(peer, NAME).await {
+            Ok(stream) => {
+                let mut line = Self::new(stream)?;
+                line.writer.send(group.as_hash().as_bytes().to_vec().into()).await.ok()?;
+                Some(line)
+            }
+            Err(error) if needs_proof(&error) => {
+                Self::new(participants.open_proved(peer, &channel(group)).await.ok()??)
+            }
+            Err(_) => None,
+        }
+    }
+}
+
+/// Returns the channel of a group's mempools.
+pub(super) fn channel(group: &GroupId) -> Channel {
+    Channel { name: NAME.to_owned(), id: *group.as_hash() }
 }
 
 type Routes = BTreeMap<[u8; 32], mpsc::Sender<Line>>;
@@ -93,12 +118,11 @@ impl Switchboard {
     }
 
     async fn route(&self, stream: Stream) {
-        let Some(peer) = public_key(&stream.peer()) else { return };
-        let (writer, mut reader) = stream.into_frames(MAX_FRAME);
-        let Ok(Ok(Some(group))) = timeout(NAMING_WAIT, reader.next()).await else { return };
+        let Some(mut line) = Line::new(stream) else { return };
+        let Ok(Ok(Some(group))) = timeout(NAMING_WAIT, line.reader.next()).await else { return };
         if let Some(route) = self.routes().get(&group[..]) {
             // The peer dials again if there is no room.
-            let _ = route.try_send(Line { peer, writer, reader });
+            let _ = route.try_send(line);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use aether_core::{PublicKey, backoff::Backoff};
 use aether_light::{GroupId, Validators};
-use aether_mesh::{Clock, Node, identity::peer_id};
+use aether_mesh::{Clock, Node, Stream, identity::peer_id};
 use aether_task::spawn_blocking;
 use futures::{
     StreamExt as _,
@@ -24,13 +24,14 @@ use super::{
     journal::{Journal, Rows},
     metrics::Metrics,
     proto::{Board, Bookmarks, Frame, Held, Rounds},
-    switchboard::{Line, Switchboard},
+    switchboard::{self, Line, Switchboard},
 };
 use crate::{
     env::wall,
     error::SubmitError,
     execution::machine::StateMachine,
     group::{erased::ErasedGroup, handle::Group, redial::reconnected},
+    participants::Participants,
 };
 
 /// The maximum number of followers that are served.
@@ -50,7 +51,7 @@ pub struct SharingTask {
     /// Ends when the member stops.
     validators: BoxStream<'static, Validators>,
     link_id: GroupId,
-    node: Node,
+    participants: Participants,
 }
 
 impl Sharing {
@@ -98,7 +99,7 @@ impl Sharing {
                 stored,
                 validators: stream::iter([set]).chain(later).boxed(),
                 link_id: member.link_id,
-                node,
+                participants: Participants::new(&node, id.as_hash()),
             };
             Ok((Self { state, metrics }, task))
         })
@@ -109,16 +110,20 @@ impl SharingTask {
     /// Serves a mempool until the member stops, or the future is dropped.
     pub fn run(self, pool: &dyn Pool) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let Self { node, link_id, journal, stored, validators } = self;
+            let Self { participants, link_id, journal, stored, validators } = self;
+            let participants = &participants;
+            let node = participants.node();
             let state = &journal.state;
-            let streams = Streams { node: &node, link_id, state, pool, returned: Notify::new() };
+            let streams = Streams { participants, link_id, state, pool, returned: Notify::new() };
             let sharing = async {
                 streams.restore(stored).await;
-                let switchboard = Switchboard::of(&node);
+                let switchboard = Switchboard::of(node);
                 let incoming = switchboard.listen(&link_id).await;
+                let channel = switchboard::channel(&link_id);
+                let Ok(proved) = participants.listen_proved(&channel).await else { return };
                 tokio::select! {
-                    () = switchboard.run(&node) => {}
-                    () = streams.serve(incoming) => {}
+                    () = switchboard.run(node) => {}
+                    () = streams.serve(incoming, proved) => {}
                     () = streams.dial_all(validators) => {}
                 }
             };
@@ -138,7 +143,7 @@ impl fmt::Debug for SharingTask {
 }
 
 struct Streams<'a> {
-    node: &'a Node,
+    participants: &'a Participants,
     link_id: GroupId,
     state: &'a watch::Sender<State>,
     pool: &'a dyn Pool,
@@ -171,12 +176,16 @@ impl Streams<'_> {
     }
 
     /// Serves each member's latest stream.
-    async fn serve(&self, mut incoming: mpsc::Receiver<Line>) {
+    async fn serve(&self, mut incoming: mpsc::Receiver<Line>, mut proved: mpsc::Receiver<Stream>) {
         let mut running = FuturesUnordered::new();
         let mut open = BTreeMap::new();
         loop {
             let line = tokio::select! {
                 line = incoming.recv() => line,
+                Some(stream) = proved.recv() => match Line::new(stream) {
+                    None => continue,
+                    line => line,
+                },
                 Some(ended) = running.next() => {
                     if let Ok(key) = ended {
                         open.remove(&key);
@@ -206,7 +215,7 @@ impl Streams<'_> {
 
     /// Keeps a stream to each validator.
     async fn dial_all(&self, mut validators: BoxStream<'static, Validators>) {
-        let me = self.node.secret_key().public();
+        let me = self.participants.node().secret_key().public();
         let mut running = FuturesUnordered::new();
         let mut dialed = BTreeMap::new();
         loop {
@@ -235,7 +244,7 @@ impl Streams<'_> {
     async fn dial(&self, key: PublicKey) {
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
-            if let Some(line) = Line::open(self.node, key, &self.link_id).await {
+            if let Some(line) = Line::open(self.participants, key, &self.link_id).await {
                 self.state.send_modify(|state| state.rounds.on_stream(&key, true));
                 self.carry(line, false).await;
             }
@@ -246,7 +255,7 @@ impl Streams<'_> {
             };
             tokio::select! {
                 _ = pause => {}
-                () = reconnected(self.node, peer_id(&key)) => backoff.reset(),
+                () = reconnected(self.participants.node(), peer_id(&key)) => backoff.reset(),
             }
         }
     }

@@ -25,7 +25,7 @@ use aether_light::{
     Checkpoint, Finality, GroupId, Handover, Header, ProofError, Strict, Validators,
 };
 use aether_mesh::{
-    Node, PeerId,
+    PeerId,
     blobs::{AddError, BlobStatus, BlobStore, GetError, PinError, PinScope},
 };
 use aether_store::{Batch, CommitError, Durability, Keyspace, ReadError, Store};
@@ -40,6 +40,7 @@ use super::proto::{
 use crate::{
     env::now,
     error::OpenError,
+    participants::Participants,
     storage::{
         chain::{
             BASE, CHECKPOINTS, Chain, ELECTIONS, HANDOVERS, HEAD, OFFENDERS, PREIMAGES, RESTORING,
@@ -123,7 +124,7 @@ pub(crate) enum SnapshotEvent {
 /// The background jobs that build and fetch snapshots.
 pub(crate) struct Snapshots {
     group: GroupId,
-    node: Node,
+    participants: Participants,
     store: Store,
     blobs: BlobStore,
     runtime: runtime::Handle,
@@ -139,13 +140,19 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    pub(crate) fn new(group: GroupId, node: Node, runtime: runtime::Handle) -> Self {
+    pub(crate) fn new(
+        group: GroupId,
+        participants: Participants,
+        runtime: runtime::Handle,
+    ) -> Self {
+        participants.share().offer(&pin_name(&group));
+        let node = participants.node();
         let (events_tx, events_rx) = mpsc::channel(4);
         let (store, blobs) = (node.store().clone(), node.blobs().store().clone());
         let stop = CancellationToken::new();
         Self {
             group,
-            node,
+            participants,
             store,
             blobs,
             runtime,
@@ -233,8 +240,9 @@ impl Snapshots {
         let id = BlobId::from_bytes(*header.applied.snapshot.as_bytes());
         tracing::info!(group = %self.group, snapshot = %id, bytes = offer.size,
             "far behind the group: fetching a snapshot");
-        let (blobs, events_tx, name) =
-            (self.node.blobs(), self.events_tx.clone(), pin_name(&self.group));
+        let blobs = self.participants.node().blobs().among(self.participants.share());
+        let events_tx = self.events_tx.clone();
+        let name = pin_name(&self.group);
         let getting = from.fold(blobs.get(id), |getting, peer| getting.from(peer));
         let fetch = async move {
             if let Err(error) = blobs.pin(id, &name, PinScope::Blob).await {

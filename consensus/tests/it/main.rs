@@ -15,6 +15,7 @@ mod local_rows;
 mod old_blocks;
 mod old_copies;
 mod outages;
+mod outsiders;
 mod proofs;
 mod raft;
 mod readers;

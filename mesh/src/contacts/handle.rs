@@ -175,6 +175,13 @@ impl Share {
         participants.contacts.keys().chain(further).copied().collect()
     }
 
+    /// Returns the likeliest address of a participant, for a ticket.
+    pub fn address(&self, peer: &PeerId) -> Option<Multiaddr> {
+        let table = self.0.contacts.table();
+        let own = table.get(&self.0.subject)?.addresses().filter(|(other, _)| other == peer);
+        own.last().map(|(_, address)| address)
+    }
+
     /// Returns those of the [participants](Self::peers) that are connected.
     pub fn connected(&self) -> Vec<PeerId> {
         self.peers().into_iter().filter(|peer| self.0.contacts.gate.is_connected(peer)).collect()

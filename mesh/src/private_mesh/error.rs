@@ -95,3 +95,15 @@ pub enum JoinError {
     #[error("failed to set up the network")]
     Network(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
+
+/// The error for a ticket of another private mesh, if only members can join what it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the ticket is of another mesh, that of node {peer}, and works only there: run `aether mesh \
+     invite` on that node, and the `aether join` line that it prints here"
+)]
+#[non_exhaustive]
+pub struct ForeignTicket {
+    /// The ticket's node that has answered as an outsider.
+    pub peer: libp2p::PeerId,
+}

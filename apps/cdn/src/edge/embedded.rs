@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use aether_crdt::{OpenError, Space, Spaces};
+use aether_crdt::{OpenError, Space, Spaces, Ticket};
 use aether_mesh::Node;
 use futures::future::BoxFuture;
 use tokio::time::timeout;
@@ -75,6 +75,9 @@ impl Embed {
             Some(spaces) => spaces,
             None => Spaces::open(&self.node).await?,
         };
+        if let Some(ticket) = &self.ticket {
+            check_ticket(&self.node, &spaces, ticket).await?;
+        }
         let space = self.space(&spaces).await?;
         let cache = self.cache.map_or_else(|| EdgeCache::on(&self.node, self.options), Ok)?;
         let (edge, guard) = Edge::open(&self.node, &space, cache).await?;
@@ -88,6 +91,21 @@ impl Embed {
         let _ = timeout(CATCH_UP_TIMEOUT, catching_up).await;
         Ok(Edge { tasks: Some(Arc::new(Mutex::new(Some(guard)))), ..edge })
     }
+}
+
+/// Refuses a site's ticket of another private mesh, from which only the site's space would arrive.
+/// A node that has the site starts whoever answers.
+pub(crate) async fn check_ticket(
+    node: &Node,
+    spaces: &Spaces,
+    text: &str,
+) -> Result<(), EdgeError> {
+    // Joining reports a damaged ticket.
+    let Ok(ticket) = Ticket::decode(text) else { return Ok(()) };
+    if spaces.find(&ticket.genesis().space_id().to_string()).await.is_err() {
+        node.check_ticket_seeds(ticket.seeds()).await?;
+    }
+    Ok(())
 }
 
 impl IntoFuture for Embed {

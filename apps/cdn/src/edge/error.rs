@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use aether_crdt::{LookupError, OpenError, StartError, WriteError};
-use aether_mesh::{Closed, ServeError, blobs::AddError};
+use aether_mesh::{Closed, ServeError, blobs::AddError, private_mesh::ForeignTicket};
 use aether_store::{KeyspaceError, ReadError};
 
 use super::{service::directory::MAX_SITES, settings::MAX_PAGE};
@@ -13,6 +13,9 @@ use crate::{disk::DiskError, origin::UpstreamError};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EdgeError {
+    /// The ticket is of another private mesh, and a site's edges are all in one mesh.
+    #[error(transparent)]
+    Foreign(#[from] ForeignTicket),
     /// The site's shared state can't be read.
     #[error("failed to read the site's shared state")]
     Read(#[from] LookupError),

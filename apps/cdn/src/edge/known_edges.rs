@@ -76,6 +76,10 @@ impl KnownEdges {
         Ok(Self { node, rows, site, edges: Mutex::new(edges), sought: Mutex::default() })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.edges).is_empty()
+    }
+
     /// Writes the edges to the disk, if they have changed.
     pub(super) fn remember(&self, state: &State) {
         let edges = state.roster.statuses(None).filter(|edge| state.is_trusted(&edge.peer));

@@ -72,7 +72,7 @@ pub struct PartnerTicket {
     secret: Secret,
     /// The short id of the site's mesh.
     mesh: String,
-    seeds: Vec<Multiaddr>,
+    pub(super) seeds: Vec<Multiaddr>,
 }
 
 impl PartnerTicket {

@@ -16,7 +16,7 @@ use tokio::{sync::OwnedMutexGuard, time::timeout};
 use super::{ByHost, HostError, HostOptions, Site, configuring::Configured};
 use crate::{
     cache::EdgeCache,
-    edge::{CATCH_UP_TIMEOUT, Edge, EdgeGuard, PartnerTicket, Source},
+    edge::{CATCH_UP_TIMEOUT, Edge, EdgeGuard, PartnerTicket, Source, check_ticket},
 };
 
 /// The prefix of a ticket.
@@ -222,7 +222,10 @@ impl Opener {
             (space, opened)
         } else {
             let space = match is_ticket(TICKET_PREFIX) {
-                true => self.spaces.join(wanted).await.map_err(missing)?,
+                true => {
+                    check_ticket(&self.node, &self.spaces, wanted).await?;
+                    self.spaces.join(wanted).await.map_err(missing)?
+                }
                 false => self.open(wanted, may_create, self.secret).await.map_err(missing)?,
             };
             turn = self.turns.of(&space.id().to_string()).await;

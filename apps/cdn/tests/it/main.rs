@@ -18,6 +18,7 @@ mod layers;
 mod loops;
 mod one_road;
 mod origins;
+mod outsiders;
 mod privacy;
 mod proxying;
 mod publishing;

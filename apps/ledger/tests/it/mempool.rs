@@ -144,3 +144,18 @@ async fn a_shared_transaction_is_known_at_other_members_and_outlives_them_all() 
     });
     tokio::time::timeout(Duration::from_secs(120), test).await.expect("it ends");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mempools_of_different_private_meshes_share_their_transactions() {
+    let node = Node::builder(Preset::Local).secret("one").spawn().await.unwrap();
+    let other = Node::builder(Preset::Local).secret("other").spawn().await.unwrap();
+    let validator = open(&node).await;
+    let ticket = validator.group().ticket(&node).await.unwrap();
+    let group = Ledger::follow(&other, &ticket, Tokens, Options::default()).await.unwrap();
+    let chain = group.id();
+    let follower = Mempool::open(group, Bounds::default()).await.unwrap();
+    let waiting = follower.submit(sign(&node, &chain, 1, 5)).await.unwrap();
+    aether_wait::soon("the shared transaction", until_found(&validator, waiting.id())).await;
+    validator.submit(sign(&node, &chain, 0, 5)).await.unwrap();
+    aether_wait::soon("its block", waiting.wait()).await.unwrap();
+}

@@ -68,6 +68,7 @@ impl From<OpenError> for Problem {
             | OpenError::Invalid { .. }
             | OpenError::NoTicket
             | OpenError::Ticket(_)
+            | OpenError::Foreign(_)
             | OpenError::Mesh => StatusCode::UNPROCESSABLE_ENTITY,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };

@@ -35,6 +35,7 @@ use crate::{
         options::Options,
     },
     member::proto::{self as member, Anchor, Member, Start},
+    participants::Participants,
     simplex::proto::{
         absences::Absences,
         record::LogState,
@@ -54,9 +55,10 @@ pub(crate) async fn start(
     requests: mpsc::Receiver<Request>,
 ) -> Result<(Arc<Exit>, ChangeReader, LoneHeight), OpenError> {
     let has_joined_late = has_joined_late(node, genesis.id()?).await;
-    let name = links::stream_name(&anchor.link_id(&genesis.id()?));
+    let channel = links::channel(&anchor.link_id(&genesis.id()?));
+    let participants = Participants::new(node, genesis.id()?.as_hash());
     let node = node.beside();
-    let incoming = node.accept_streams_when_free(&name).await.map_err(|error| match error {
+    let incoming = participants.listen(&channel).await.map_err(|error| match error {
         AcceptError::Taken { .. } => OpenError::Taken,
         _ => OpenError::Closed,
     })?;
@@ -103,7 +105,7 @@ pub(crate) async fn start(
     thread.map_err(OpenError::Thread)?;
     let (changes, lone_height, slow_frames) = opened.await.map_err(|_| OpenError::Closed)??;
     let sink = links::EventSink { events, prepare, slow_frames };
-    let links = links::Links::new(node.clone(), name, wanted, sink);
+    let links = links::Links::new(participants, channel, wanted, sink);
     node.runtime().spawn_task(links.run(incoming, ended).instrument(links_span));
     Ok((exit, changes, lone_height))
 }
@@ -188,6 +190,7 @@ impl Driver {
         targets.send_replace(first_targets(&config, &member));
         let create = if member.is_active() { Simplex::new } else { Simplex::unadmitted };
         let metrics = Metrics::new(node, &group);
+        let participants = Participants::new(node, group.as_hash());
         Ok(Self {
             key: key.public(),
             reads: Reads::new(key.public()),
@@ -203,9 +206,9 @@ impl Driver {
             metrics,
             peers: Peers::new(&config.validators),
             absences: Absences::default(),
-            probe: Probe::new(node.clone(), member.anchor().link_id(&group)),
+            snapshots: Snapshots::new(group, participants.clone(), main),
+            probe: Probe::new(participants, member.anchor().link_id(&group)),
             targets,
-            snapshots: Snapshots::new(group, node.clone(), main),
             log: VoteLog::new(store.clone(), log),
             store,
             unlogged: Unlogged::default(),

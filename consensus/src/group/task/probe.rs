@@ -5,18 +5,19 @@
 //! notice.
 
 use aether_light::{GroupId, Validator};
-use aether_mesh::{Node, PeerId, identity::peer_id};
+use aether_mesh::{PeerId, identity::peer_id};
 use aether_task::JoinSet;
 use futures::future::join_all;
 
 use crate::{
     error::SubmitError,
     group::{links, status::Status},
+    participants::{Channel, Participants},
 };
 
 /// A search for validators that are connected but refuse the group's streams.
 pub(super) struct Probe {
-    node: Node,
+    participants: Participants,
     group: GroupId,
     /// The round in progress, if any.
     round: JoinSet<Vec<PeerId>>,
@@ -24,8 +25,8 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    pub(super) fn new(node: Node, group: GroupId) -> Self {
-        Self { node, group, round: JoinSet::new(), refusing: Vec::new() }
+    pub(super) fn new(participants: Participants, group: GroupId) -> Self {
+        Self { participants, group, round: JoinSet::new(), refusing: Vec::new() }
     }
 
     /// Collects the results of the last probe round. Starts another if commands are pending while
@@ -49,7 +50,8 @@ impl Probe {
         }
         if self.round.is_empty() {
             let peers = unlinked.iter().map(|it| peer_id(&it.key)).collect();
-            self.round.spawn(refusing(self.node.clone(), links::stream_name(&self.group), peers));
+            let channel = links::channel(&self.group);
+            self.round.spawn(refusing(self.participants.clone(), channel, peers));
         }
         if self.refusing.is_empty() || !status.linked.is_empty() {
             return SubmitError::Expired;
@@ -58,13 +60,18 @@ impl Probe {
     }
 }
 
-/// Returns those of `peers` that are connected and refuse streams of this name.
-async fn refusing(node: Node, name: String, mut peers: Vec<PeerId>) -> Vec<PeerId> {
-    let Ok(network) = node.status().await else { return Vec::new() };
+/// Returns those of `peers` that are connected and refuse streams of this channel.
+async fn refusing(
+    participants: Participants,
+    channel: Channel,
+    mut peers: Vec<PeerId>,
+) -> Vec<PeerId> {
+    let Ok(network) = participants.node().status().await else { return Vec::new() };
     peers.retain(|peer| network.connections.iter().any(|it| it.peer == *peer));
-    let (node, name) = (&node, &name);
+    let participants = &participants;
+    let channel = &channel;
     let probes = peers.into_iter().map(|peer| async move {
-        let opened = node.open_stream(peer, name).await;
+        let opened = participants.open(peer, channel).await;
         matches!(opened, Err(aether_mesh::OpenError::NotTaken { .. })).then_some(peer)
     });
     join_all(probes).await.into_iter().flatten().collect()

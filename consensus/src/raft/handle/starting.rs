@@ -46,6 +46,11 @@ pub(super) fn prepare_join<'a>(
             return Err(OpenError::Mesh);
         }
         node.dial_all(ticket.seeds.clone()).await?;
+        let own = admin(node, |reply| Admin::Find(ticket.name().to_owned(), reply)).await?;
+        // A member starts whoever answers, or doesn't.
+        if own.is_none_or(|own| own.secret != ticket.invitation.secret) {
+            node.check_ticket_seeds(&ticket.seeds).await?;
+        }
         check_successor(node, ticket).await?;
         Ok(Target::Join(ticket.invitation.clone()))
     })

@@ -137,7 +137,7 @@ impl Founding {
         *known = notices;
     }
 
-    /// Whether the node is connected to a peer, or has no seed but itself.
+    /// Whether the node is connected to a member, or has no seed but itself.
     async fn has_reached_mesh(&self) -> bool {
         let Ok(status) = self.node.status().await else { return false };
         let config = self.node.config();
@@ -145,7 +145,8 @@ impl Founding {
             let mut own = config.listen.iter().chain(&status.addresses);
             own.any(|own| own.iter().zip(seed).all(|(one, other)| one == other))
         };
-        !status.connections.is_empty() || config.seeds.iter().all(is_own)
+        let mut peers = status.connections.iter().map(|connection| connection.peer);
+        peers.any(|peer| !self.node.is_outsider(&peer)) || config.seeds.iter().all(is_own)
     }
 
     /// Returns why this node must not found anything now. `listened` is the time since it
