@@ -1,4 +1,4 @@
-# Three nodes with a key-value store, which etcd's clients reach at localhost:2379, 2380 and 2381.
+# Three nodes with a key-value store. etcd.yaml opens it to etcd's clients.
 # See docs/operations/containers.md. Before the first start:
 #
 #   mkdir -m 700 secrets && openssl rand -hex 16 > secrets/cluster && chmod 644 secrets/cluster
@@ -15,9 +15,6 @@ x-settings: &settings
   # The same list on all nodes. A further node joins without being in it.
   AETHER_CLUSTER__MEMBERS: node1,node2,node3
   AETHER_CLUSTER__STORES: default
-  # Every container on this network, and every user of this machine, can change the store.
-  AETHER_KV__ETCD: 0.0.0.0:2379
-  AETHER_KV__TRUST_NETWORK: "true"
 
 x-node: &node
   image: ${AETHER_IMAGE:-localhost/aether:0.1.2}
@@ -44,7 +41,6 @@ services:
       <<: *settings
       AETHER_CLUSTER__NODE: node1
     volumes: ["node1:/data"]
-    ports: ["127.0.0.1:2379:2379"]
   node2:
     <<: *node
     container_name: ${COMPOSE_PROJECT_NAME:-aether}-node2
@@ -52,7 +48,6 @@ services:
       <<: *settings
       AETHER_CLUSTER__NODE: node2
     volumes: ["node2:/data"]
-    ports: ["127.0.0.1:2380:2379"]
   node3:
     <<: *node
     container_name: ${COMPOSE_PROJECT_NAME:-aether}-node3
@@ -60,7 +55,6 @@ services:
       <<: *settings
       AETHER_CLUSTER__NODE: node3
     volumes: ["node3:/data"]
-    ports: ["127.0.0.1:2381:2379"]
 
 volumes:
   node1:

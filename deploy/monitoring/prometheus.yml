@@ -9,5 +9,5 @@ scrape_configs:
   # The alerts and the Grafana dashboard expect this name.
   - job_name: aether
     static_configs:
-      # Each node's `metrics.listen`.
+      # Each node's `metrics.listen`. On loopback, also set `metrics.trust_network`.
       - targets: ["127.0.0.1:7090"]

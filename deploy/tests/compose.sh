@@ -14,13 +14,13 @@ podman() { rootless podman "$@"; }
 stop() { podman rm --all --force --time 0 >/dev/null; }
 compose() {
     rootless AETHER_IMAGE="$image" podman-compose --in-pod false \
-        -f compose.yaml -f host-network.yaml "$@" >/dev/null
+        -f compose.yaml -f etcd.yaml -f host-network.yaml "$@" >/dev/null
 }
 on() { podman exec "aether-node$1" aether "${@:2}"; }
 is_healthy() { [[ $(on "$1" kv status) == *"3 of 3 voters up"* ]] && on "$1" health; }
 
 rootless podman-compose --help >/dev/null || skip "$AETHER_PODMAN_USER may not run podman-compose"
-cp "$root/deploy/compose/compose.yaml" "$tests/containers/host-network.yaml" home
+cp "$root"/deploy/compose/{compose,etcd}.yaml "$tests/containers/host-network.yaml" home
 cd home
 mkdir -m 700 secrets && openssl rand -hex 16 >secrets/cluster && chmod 644 secrets/cluster
 chown -R "$AETHER_PODMAN_USER:" secrets ./*.yaml

@@ -6,6 +6,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use aether_listener::{
     Accepted, Listener, Stop, Tls,
+    account::{self, Stranger},
     http::{Connection, Guard},
 };
 use axum::{
@@ -18,7 +19,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use hyper::body::Incoming;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     sync::mpsc,
     time::timeout,
 };
@@ -36,12 +37,22 @@ type Find = dyn Fn(Option<String>) -> BoxFuture<'static, Result<Rpc, String>> + 
 ///
 /// It holds no keys, so whoever reaches it can read the chain and send what they have signed. Web
 /// pages are refused unless they come from this machine, from a browser extension, or from
-/// [`origins`](Self::origins). On a developer's chain, whoever reaches it can change anything.
+/// [`origins`](Self::origins). On a developer's chain, whoever reaches it can change anything,
+/// unless it [guards such chains](Self::guard_dev_chains).
 #[derive(Clone)]
 pub struct Server {
     find: Arc<Find>,
     guard: Guard,
     tls: Option<Tls>,
+    /// What other accounts are told at a developer's chain, if they are refused there.
+    stranger_advice: Option<&'static str>,
+}
+
+fn unless_dev(rpc: Rpc, stranger: &Stranger, advice: &str) -> Result<Rpc, String> {
+    match rpc.chain().config().is_dev {
+        true => Err(format!("this is a developer's chain, and {stranger}; {advice}")),
+        false => Ok(rpc),
+    }
 }
 
 impl fmt::Debug for Server {
@@ -62,7 +73,12 @@ impl Server {
     where
         F: Future<Output = Result<Rpc, String>> + Send + 'static,
     {
-        Self { find: Arc::new(move |name| find(name).boxed()), guard: Guard::default(), tls: None }
+        Self {
+            find: Arc::new(move |name| find(name).boxed()),
+            guard: Guard::default(),
+            tls: None,
+            stranger_advice: None,
+        }
     }
 
     /// Also admits web pages of these origins, such as `https://app.example`, or of any for `*`.
@@ -85,6 +101,25 @@ impl Server {
         Self { tls: Some(tls), ..self }
     }
 
+    /// Serves a developer's chain, whose writes need no signature, only to the [account] that runs
+    /// this process. Any other client is refused with `advice`.
+    #[must_use]
+    pub fn guard_dev_chains(self, advice: &'static str) -> Self {
+        Self { stranger_advice: Some(advice), ..self }
+    }
+
+    /// Returns the server for one client.
+    async fn for_client(self, stream: &TcpStream) -> Self {
+        let Some(advice) = self.stranger_advice else { return self };
+        let Err(stranger) = account::check_client(stream).await else { return self };
+        let all = self.find;
+        let find = move |name| {
+            let stranger = stranger.clone();
+            all(name).map(move |found| unless_dev(found?, &stranger, advice)).boxed()
+        };
+        Self { find: Arc::new(find), ..self }
+    }
+
     /// Serves until `stop` completes. Requests in flight then get five seconds to finish.
     pub async fn run_until(self, socket: TcpListener, stop: impl Future<Output = ()>) {
         aether_listener::run_until(stop, |stop| self.run_boxed(socket, stop)).await;
@@ -102,6 +137,7 @@ impl Server {
             let accept = |stream, accepted: Accepted| {
                 let server = self.clone();
                 async move {
+                    let server = server.for_client(&stream).await;
                     match server.tls.as_ref().map(|tls| tls.borrow().clone()) {
                         Some(tls) => {
                             server.serve(accepted.handshake(stream, tls).await?, &accepted).await

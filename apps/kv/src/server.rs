@@ -52,11 +52,14 @@ type Lookup = dyn Fn() -> Result<Store, String> + Send + Sync;
 ///
 /// The server is stateless, so clients can use the server of any member. It has no users or
 /// passwords: anyone who can connect has full access, unless [TLS](Self::tls) requires client
-/// certificates. Requests from web pages are rejected.
+/// certificates, or the server is for its [own account only](Self::own_account_only). Requests from
+/// web pages are rejected.
 #[derive(Clone)]
 pub struct Door {
     store: Arc<Lookup>,
     tls: Option<Tls>,
+    /// What other accounts are told, if they are refused.
+    stranger_advice: Option<&'static str>,
 }
 
 impl fmt::Debug for Door {
@@ -74,7 +77,7 @@ impl Door {
     /// Creates a server that looks up its store for each call. While the lookup fails, gRPC clients
     /// can't connect, and JSON calls fail with the lookup's error message.
     pub fn to(store: impl Fn() -> Result<Store, String> + Send + Sync + 'static) -> Self {
-        Self { store: Arc::new(store), tls: None }
+        Self { store: Arc::new(store), tls: None, stranger_advice: None }
     }
 
     /// Enables TLS.
@@ -87,6 +90,13 @@ impl Door {
     #[must_use]
     pub fn reloading_tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
+    }
+
+    /// Serves only the [account](aether_listener::account) that runs this process. Any other client
+    /// is refused with `advice`, which is one line without quotes.
+    #[must_use]
+    pub fn own_account_only(self, advice: &'static str) -> Self {
+        Self { stranger_advice: Some(advice), ..self }
     }
 
     /// Serves until the future is dropped, which closes all connections.
@@ -119,19 +129,24 @@ impl Door {
 
     async fn accept(self, stream: TcpStream, accepted: Accepted) -> Option<()> {
         let local = stream.local_addr().ok()?;
+        let refusal = match self.stranger_advice {
+            Some(advice) => accepted.refusal_of_stranger(&stream, advice).await,
+            None => None,
+        };
         let Some(tls) = &self.tls else {
-            return Box::pin(self.serve(stream, local, &accepted)).await;
+            return Box::pin(self.serve(stream, local, refusal, &accepted)).await;
         };
         let mut config = ServerConfig::clone(&tls.borrow());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let stream = accepted.handshake(stream, Arc::new(config)).await?;
-        Box::pin(self.serve(stream, local, &accepted)).await
+        Box::pin(self.serve(stream, local, refusal, &accepted)).await
     }
 
     async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         local: SocketAddr,
+        refusal: Option<String>,
         accepted: &Accepted,
     ) -> Option<()> {
         let mut builder = aether_listener::http::builder();
@@ -157,7 +172,7 @@ impl Door {
         };
         let connection = Connection::new(stream, stop, |request| {
             accepted.set_established();
-            routes::route((self.store)(), scheme, local, accepted.clone(), request)
+            routes::route((self.store)(), scheme, local, refusal.clone(), accepted.clone(), request)
         });
         let served = if has_store { connection.serve(builder) } else { connection.serve_http1() };
         served

@@ -12,12 +12,14 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
+    net::TcpStream,
     sync::watch,
     time::timeout,
 };
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig, server::TlsStream};
 
 use crate::{
+    account,
     budget::{Files, Share},
     now,
     throttle::Throttle,
@@ -93,6 +95,16 @@ impl Accepted {
 
     pub(crate) fn is_established(&self) -> bool {
         self.0.is_established.load(Relaxed)
+    }
+
+    /// Returns why the client must be refused, if it doesn't run under this process's
+    /// [account](crate::account). The refusal ends with `advice`, and is logged, because many
+    /// clients don't show it.
+    pub async fn refusal_of_stranger(&self, stream: &TcpStream, advice: &str) -> Option<String> {
+        let stranger = account::check_client(stream).await.err()?;
+        let refusal = format!("{stranger}; {advice}");
+        self.0.listener.log_refusal(self.peer(), &refusal);
+        Some(refusal)
     }
 
     /// Waits until the listener stops. The protocol should then end its streams, finish the

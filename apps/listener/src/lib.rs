@@ -37,10 +37,11 @@
 //! - Refusals and failed handshakes are logged at a bounded rate.
 //!
 //! In reading order: [`Listener`] accepts; [`Accepted`] is a protocol's handle for one connection;
-//! `http`, with the feature of that name, has shared code for HTTP servers; `tls`, with the feature
-//! `certificates`, loads and reloads certificates.
+//! [`account`] tells whose a local client is; `http`, with the feature of that name, has shared
+//! code for HTTP servers; `tls`, with the feature `certificates`, loads and reloads certificates.
 
 mod accepted;
+pub mod account;
 pub mod budget;
 #[cfg(feature = "http")]
 pub mod http;

@@ -5,10 +5,11 @@
 //! documents (RFC 9457). The node also serves `/health/live`, `/health/ready` (alias `/health`),
 //! `/metrics`, and the dashboard at `/`.
 //!
-//! **Authorization.** By default the API listens on loopback, and anyone who can connect controls
-//! the node. With `api.auth = "token"`, which is required for non-loopback addresses, each request
-//! must carry the header `Authorization: Bearer TOKEN` (RFC 6750). There are two kinds of token
-//! with the same format. Each grants a role until it expires or is revoked:
+//! **Authorization.** By default the API listens on loopback, and the node's own account and root
+//! are its admins. A request of any other account must carry the header
+//! `Authorization: Bearer TOKEN` (RFC 6750). With `api.auth = "token"`, which is required for
+//! non-loopback addresses, every request must. There are two kinds of token with the same format.
+//! Each grants a role until it expires or is revoked:
 //!
 //! - an API token, which `aether api token` signs with the node's key and `aether api revoke`
 //!   revokes; it is valid at this node only and grants no access to any mesh;

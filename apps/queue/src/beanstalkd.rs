@@ -28,20 +28,30 @@ use self::stats::Counts;
 use crate::broker::BrokerSlot;
 
 /// A beanstalkd-compatible server that lets unmodified beanstalkd clients use a broker's task
-/// queues. The protocol has no authentication: anyone who can connect can run every command. HTTP
-/// requests, such as those from web pages, are rejected.
+/// queues. The protocol has no authentication: anyone who can connect can run every command, unless
+/// the server is for its [own account only](Self::own_account_only). HTTP requests, such as those
+/// from web pages, are rejected.
 ///
 /// **Consistency.** The same as the [`Broker`](crate::Broker)'s.
 #[derive(Debug)]
 pub struct Door {
     broker: BrokerSlot,
     counts: Mutex<Counts>,
+    /// What other accounts are told, if they are refused.
+    stranger_advice: Option<&'static str>,
 }
 
 impl Door {
     /// Creates a server for a broker.
     pub fn new(broker: impl Into<BrokerSlot>) -> Self {
-        Self { broker: broker.into(), counts: Mutex::new(Counts::new()) }
+        Self { broker: broker.into(), counts: Mutex::new(Counts::new()), stranger_advice: None }
+    }
+
+    /// Serves only the [account](aether_listener::account) that runs this process. Any other client
+    /// is refused with `advice`, which is one line without quotes.
+    #[must_use]
+    pub fn own_account_only(self, advice: &'static str) -> Self {
+        Self { stranger_advice: Some(advice), ..self }
     }
 
     /// Serves until the future is dropped, which closes all connections.

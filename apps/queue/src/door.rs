@@ -4,10 +4,23 @@ use std::time::Duration;
 
 use aether_listener::Accepted;
 use aether_mesh::memory::Reservation;
-use tokio::io::{self, AsyncBufReadExt as _, AsyncRead, BufReader};
+use tokio::{
+    io::{self, AsyncBufReadExt as _, AsyncRead, BufReader},
+    net::TcpStream,
+};
 
 /// Timeout for a client's greeting. It is long because a person may be typing it.
 pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns why a client is refused, if the listener has `advice` for other accounts and the client
+/// is one.
+pub(crate) async fn refusal_of_stranger(
+    stream: &TcpStream,
+    accepted: &Accepted,
+    advice: Option<&str>,
+) -> Option<String> {
+    accepted.refusal_of_stranger(stream, advice?).await
+}
 
 /// Reads a command like [`read_line`], but fails if the listener stops before the first byte
 /// arrives.

@@ -34,6 +34,8 @@ use crate::{broker::BrokerSlot, door::GREETING_TIMEOUT};
 pub struct Door {
     broker: BrokerSlot,
     password: Option<String>,
+    /// What other accounts are told, if they are refused.
+    stranger_advice: Option<&'static str>,
     started: u64,
     connections: AtomicU64,
     commands: AtomicU64,
@@ -50,7 +52,14 @@ impl Door {
     pub fn new(broker: impl Into<BrokerSlot>) -> Self {
         let broker = broker.into();
         let started = Clock::wall_millis();
-        Self { broker, password: None, started, connections: 0.into(), commands: 0.into() }
+        Self {
+            broker,
+            password: None,
+            stranger_advice: None,
+            started,
+            connections: 0.into(),
+            commands: 0.into(),
+        }
     }
 
     /// Requires clients to know a password. The password itself is never sent, but all other
@@ -58,6 +67,13 @@ impl Door {
     #[must_use]
     pub fn password(self, password: impl Into<String>) -> Self {
         Self { password: Some(password.into()), ..self }
+    }
+
+    /// Serves only the [account](aether_listener::account) that runs this process. Any other client
+    /// is refused with `advice`, which is one line without quotes.
+    #[must_use]
+    pub fn own_account_only(self, advice: &'static str) -> Self {
+        Self { stranger_advice: Some(advice), ..self }
     }
 
     /// Serves until the future is dropped, which closes all connections.

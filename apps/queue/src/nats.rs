@@ -58,12 +58,16 @@ use tokio_rustls::rustls::ServerConfig;
 
 pub use self::session::{Credentials, is_address};
 use self::{
+    protocol::Refusal,
     router::{Kind, Router},
     routes::Routes,
     session::Session,
 };
 pub use crate::limits::MAX_PAYLOAD;
-use crate::{broker::BrokerSlot, door::GREETING_TIMEOUT};
+use crate::{
+    broker::BrokerSlot,
+    door::{GREETING_TIMEOUT, refusal_of_stranger},
+};
 
 /// The nats-server version reported to clients, which use it to enable newer features.
 const VERSION: &str = "2.10.9";
@@ -110,6 +114,8 @@ pub struct Door {
     routes: Routes,
     options: Options,
     tls: Option<Tls>,
+    /// What other accounts are told, if they are refused.
+    stranger_advice: Option<&'static str>,
     node: Node,
 }
 
@@ -128,13 +134,20 @@ impl Door {
         let router = Arc::new(Router::new(node, options.advertise.clone()));
         let routes = Routes::open(node).await?;
         let tls = options.tls.clone().map(|config| watch::channel(config).1);
-        Ok(Self { router, routes, options, tls, node: node.clone() })
+        Ok(Self { router, routes, options, tls, stranger_advice: None, node: node.clone() })
     }
 
     /// Sets [`Options::tls`] to a configuration that can be replaced while the server runs.
     #[must_use]
     pub fn reloading_tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
+    }
+
+    /// Serves only the [account](aether_listener::account) that runs this process. Any other client
+    /// is refused with `advice`, which is one line without quotes.
+    #[must_use]
+    pub fn own_account_only(self, advice: &'static str) -> Self {
+        Self { stranger_advice: Some(advice), ..self }
     }
 
     /// Serves until the future is dropped, which closes all connections.
@@ -152,7 +165,7 @@ impl Door {
     /// Boxed, so that the server is compiled in this crate.
     fn run_boxed(self, listener: TcpListener, stop: Stop) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let Self { router, routes, options, tls, node } = self;
+            let Self { router, routes, options, tls, stranger_advice, node } = self;
             // The first client may be served before JetStream's task has run.
             jetstream::set_member(&router, options.broker.get().as_ref());
             let mut parts = JoinSet::new();
@@ -174,7 +187,14 @@ impl Door {
             }
             let serve = |stream, accepted| {
                 let tls = tls.as_ref().map(|tls| Arc::clone(&tls.borrow()));
-                greet(stream, accepted, tls, Arc::clone(&router), Arc::clone(&server))
+                greet(
+                    stream,
+                    accepted,
+                    tls,
+                    stranger_advice,
+                    Arc::clone(&router),
+                    Arc::clone(&server),
+                )
             };
             listener.serve(stop.requested(), serve).await;
         })
@@ -186,10 +206,12 @@ async fn greet(
     mut stream: TcpStream,
     accepted: Accepted,
     tls: Option<Arc<ServerConfig>>,
+    stranger_advice: Option<&str>,
     router: Arc<Router>,
     server: Arc<(String, Options)>,
 ) -> Option<()> {
     let (name, Options { credentials, .. }) = &*server;
+    let refusal = refusal_of_stranger(&stream, &accepted, stranger_advice).await;
     let local = stream.local_addr().ok()?;
     let info = json!({
         "server_id": name, "server_name": name, "version": VERSION, "proto": 1, "go": "",
@@ -197,6 +219,18 @@ async fn greet(
         "headers": true, "jetstream": true, "max_payload": MAX_PAYLOAD,
         "auth_required": credentials.is_some(), "tls_required": tls.is_some(),
     });
+    if let Some(why) = refusal {
+        stream.write_all(format!("INFO {info}\r\n").as_bytes()).await.ok()?;
+        let error = format!("-ERR '{}: {why}'\r\n", Refusal::Unauthorized);
+        match tls {
+            None => accepted.reject(stream, error.as_bytes()).await,
+            Some(tls) => {
+                let stream = accepted.handshake(stream, tls).await?;
+                Box::pin(accepted.reject(stream, error.as_bytes())).await;
+            }
+        }
+        return None;
+    }
     let mut session = Session::client(router, credentials.clone(), info);
     stream.write_all(session.info().as_bytes()).await.ok()?;
     match tls {

@@ -166,10 +166,8 @@ class History {
     const origin = kind === "owner" ? this.node.url(this.app) : this.origin;
     const user = { kind, label: `${kind} ${this.users.length}`, ...more };
     // As behind a proxy, each user has an address and so a rate of their own.
-    user.caller = new Caller(origin, {
-      ...login,
-      "x-forwarded-for": `192.0.2.${this.users.length}`,
-    });
+    const proxied = kind === "owner" ? {} : { "x-forwarded-for": `192.0.2.${this.users.length}` };
+    user.caller = new Caller(origin, { ...login, ...proxied });
     user.id = JSON.parse((await user.caller.request("GET", "/_aether/session")).text).user?.id;
     assert(!user.id || this.users.every(({ id }) => id !== user.id), `${user.id} is used twice`);
     this.users.push(user);

@@ -88,10 +88,12 @@ fn label_of(method: &str) -> &'static str {
     known.find(|name| *name == method).unwrap_or("other")
 }
 
+/// Answers a request. With a `denial`, only the version and the health checks are served.
 pub(super) async fn route(
     store: Result<Store, String>,
     scheme: &str,
     local: SocketAddr,
+    denial: Option<String>,
     accepted: Accepted,
     request: Request<Incoming>,
 ) -> Response<Body> {
@@ -111,6 +113,9 @@ pub(super) async fn route(
     if let Some(probe) = health::Probe::of(&head.uri) {
         let response = Box::pin(probe.answer(store)).await;
         return response.map(|body| if head.method == Method::HEAD { Body::empty() } else { body });
+    }
+    if let Some(why) = denial {
+        return refusal(Status::permission_denied(why), is_grpc);
     }
     let Some(method) = method_of(path, is_grpc) else {
         let code = if is_grpc { Code::Unimplemented } else { Code::NotFound };

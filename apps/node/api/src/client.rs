@@ -2,6 +2,7 @@
 
 mod file;
 mod options;
+mod own_node;
 mod retry_after;
 pub mod sse;
 
@@ -24,8 +25,10 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
+#[doc(hidden)]
+pub use self::own_node::{IDENTIFY, WrongListener};
 pub use self::{file::ApiFile, options::ClientOptions, retry_after::retry_after};
-use self::{options::TlsFailure, sse::EventReader};
+use self::{options::TlsFailure, own_node::OwnNode, sse::EventReader};
 use crate::problem::Problem;
 
 /// Timeout for connecting to the API.
@@ -192,12 +195,15 @@ impl Client {
         let is_tls = parsed.scheme() == "https";
         let tls = options.tls(is_tls)?;
         let http = reqwest::Client::builder()
-            .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(POOL_IDLE_TIMEOUT)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls.clone())
             .default_headers(options.headers()?);
+        let http = match options.node.clone() {
+            Some(node) => http.connector_layer(OwnNode { is_tls, ..node }),
+            None => http.connect_timeout(CONNECT_TIMEOUT),
+        };
         // Disable the TCP user timeout. A node applies backpressure to a fast publisher by not
         // reading, and after 30 seconds of that Linux would treat the node as dead.
         #[cfg(target_os = "linux")]
@@ -368,6 +374,11 @@ impl Client {
             return ClientError::TooLong { bytes };
         }
         let url = self.base.clone();
+        match WrongListener::within(&source) {
+            Some(WrongListener::Busy(problem)) => return ClientError::Refused(problem.clone()),
+            Some(_) => return ClientError::Unreachable { url, source },
+            None => {}
+        }
         let failure = match (TlsFailure::from_error(&source), &self.tls) {
             (None, Some(tls)) if !source.is_timeout() => TlsFailure::probe(&url, tls).await,
             (failure, _) => failure,

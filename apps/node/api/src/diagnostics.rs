@@ -51,7 +51,7 @@ pub struct AuditEntry {
     pub time: String,
     /// Why it is recorded.
     pub kind: AuditKind,
-    /// `token ID`, `invite ID` or `anonymous`.
+    /// `token ID`, `invite ID`, `account` for the node's own, or `anonymous`.
     pub who: String,
     /// The role of the token or invite; `null` if there is none, or it is invalid.
     pub role: Option<String>,

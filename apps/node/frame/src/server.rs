@@ -24,6 +24,7 @@ mod shutdown;
 mod spelling;
 mod state;
 pub mod tokens;
+mod trust;
 
 use std::{any::Any, sync::Arc};
 
@@ -49,6 +50,7 @@ pub use self::{
     routes::{Input, Route, Routes, Tag, When},
     shutdown::Shutdown,
     state::{Api, RouterState},
+    trust::Trust,
 };
 use crate::settings;
 

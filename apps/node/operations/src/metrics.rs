@@ -45,7 +45,7 @@ impl MetricsFeature {
         let exporter = Arc::clone(&scraper) as Arc<dyn Exporter>;
         start.features.set_exporter(&exporter);
         let endpoint = match settings.listen {
-            Some(address) => Some(listener::listen(address, start).await?),
+            Some(address) => Some(listener::listen(address, settings.trust_network, start).await?),
             None => None,
         };
         let (samples, history) = watch::channel(History::default());

@@ -56,7 +56,7 @@ pub(super) struct ApiFlags {
     /// Address that the HTTP API listens on; port 0 picks a free port (api.listen)
     #[arg(long, value_name = "ADDR")]
     api: Option<String>,
-    /// API authentication: none (open to anyone who can connect) or token (api.auth)
+    /// Who needs an API token: account (other accounts), token (everyone) or none (api.auth)
     #[arg(long, value_name = "WHO")]
     api_auth: Option<String>,
     /// Serve the API over TLS, with a self-signed certificate (api.tls)

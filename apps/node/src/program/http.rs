@@ -69,18 +69,18 @@ pub(super) fn setup_tls(
 pub(super) struct ApiFileWriter {
     file: ApiFile,
     data: PathBuf,
-    /// The key that signs the token, if the API requires one.
-    key: Option<SecretKey>,
+    /// The key that signs the token.
+    key: SecretKey,
     issued: Wall,
     certificates: Certificates,
 }
 
 impl ApiFileWriter {
-    /// Writes the file, with a fresh token if a key is given.
+    /// Writes the file, with a fresh token.
     pub(super) fn write(
         file: ApiFile,
         data: PathBuf,
-        key: Option<SecretKey>,
+        key: SecretKey,
         certificates: Certificates,
     ) -> anyhow::Result<Self> {
         let mut writer = Self { file, data, key, issued: Wall::default(), certificates };
@@ -90,10 +90,7 @@ impl ApiFileWriter {
 
     fn rewrite(&mut self, now: Wall) -> anyhow::Result<()> {
         let mut file = self.file.clone();
-        if let Some(key) = &self.key {
-            let token = tokens::token(key, Role::Admin, now, now + MAX_TERM)?;
-            file.token = Some(token.to_text());
-        }
+        file.token = Some(tokens::token(&self.key, Role::Admin, now, now + MAX_TERM)?.to_text());
         file.certificate = self.certificates.shown_by(LISTENER).as_ref().map(to_pem);
         file.write(&self.data)?;
         (self.file, self.issued) = (file, now);
@@ -103,7 +100,7 @@ impl ApiFileWriter {
     /// Whether half the token's lifetime has passed, or the clock was set back to before the token
     /// was issued.
     fn is_due(&self, now: Wall) -> bool {
-        self.key.is_some() && (now < self.issued || now.since(self.issued) > MAX_TERM / 2)
+        now < self.issued || now.since(self.issued) > MAX_TERM / 2
     }
 
     /// Writes the file again if the certificate has changed, or the token needs renewal.
@@ -150,13 +147,8 @@ mod tests {
         let peer = "p".to_owned();
         let file = ApiFile { api, pid: 1, peer, token: None, certificate: None };
         let key = SecretKey::from_bytes([1; 32]);
-        let mut writer = ApiFileWriter::write(
-            file.clone(),
-            data.path().into(),
-            Some(key),
-            Certificates::default(),
-        )
-        .unwrap();
+        let mut writer =
+            ApiFileWriter::write(file, data.path().into(), key, Certificates::default()).unwrap();
         let first = ApiFile::read(data.path()).unwrap().unwrap().token.unwrap();
         let now = writer.issued;
         assert!(!writer.is_due(now) && !writer.is_due(now + MAX_TERM / 3));
@@ -168,8 +160,5 @@ mod tests {
         assert_ne!(ApiFile::read(data.path()).unwrap().unwrap().token.unwrap(), first);
         writer.remove();
         assert_eq!(ApiFile::read(data.path()).unwrap(), None);
-        let open =
-            ApiFileWriter::write(file, data.path().into(), None, Certificates::default()).unwrap();
-        assert!(!open.is_due(late) && open.file().token.is_none());
     }
 }

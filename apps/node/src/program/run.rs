@@ -14,8 +14,11 @@ use aether_node_frame::{
     feature::{Features, Startup, StopStage},
     founding::{Founding, prepare_key},
     replication::departures,
-    server::{Listeners, Server, Shutdown, serve, tokens::ApiTokens},
-    settings::{self, Auth, LogFormat, Override, Sources},
+    server::{
+        Listeners, Server, Shutdown, serve,
+        tokens::{self, ApiTokens},
+    },
+    settings::{self, LogFormat, Override, Sources},
     system::{self, Caught, Signals},
     terminal::{Common, output},
 };
@@ -108,11 +111,12 @@ async fn run_node(
     let (mut features, server) = open(&node, settings, &mut listeners, stopping).await?;
     let tls = setup_tls(&api, data, &listeners.certificates, node.id())?;
     let http = serve::Server::new(server.into_router(), tls, api.client_ca.is_some());
+    let http = http.trusting(api.auth).identifying(node.id());
     http.spawn(serve::listener(socket, api.is_tls()), &mut listeners);
     let peer = node.id().to_string();
     let file =
         ApiFile { api: api_url, pid: std::process::id(), peer, token: None, certificate: None };
-    let key = (api.auth == Auth::Token).then(|| node.secret_key().clone());
+    let key = tokens::signing_key(data)?;
     let certificates = listeners.certificates.clone();
     let mut api_file = ApiFileWriter::write(file, data.clone(), key, certificates)?;
     announce(&Running { node: &node, settings, features: &features, api_file: api_file.file() })
@@ -144,7 +148,8 @@ pub(super) async fn open(
     listeners: &mut Listeners,
     stopping: Shutdown,
 ) -> anyhow::Result<(Features, Server)> {
-    let tokens = ApiTokens::open(&settings.node.data, node.secret_key().public(), wall_now())
+    let key = tokens::signing_key(&settings.node.data)?;
+    let tokens = ApiTokens::open(&settings.node.data, key.public(), wall_now())
         .context("failed to read the list of revoked API tokens")?;
     departures::begin(node).await;
     let mut server = Server::new(node, tokens, &settings.section()?, stopping);

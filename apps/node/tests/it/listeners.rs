@@ -1,5 +1,7 @@
 //! Tests of what all listeners of a node share: the open-file limit, TLS, reloading and draining.
 
+#[cfg(target_os = "linux")]
+mod accounts;
 mod certificates;
 mod floods;
 mod signals;

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     broker::Broker,
-    door::{hangup, random_name, read_command},
+    door::{hangup, random_name, read_command, refusal_of_stranger},
     error::{Error, Kind, missing},
     limits::MAX_PAYLOAD,
     machine::{
@@ -66,6 +66,11 @@ pub(super) async fn serve(
     accepted: Accepted,
     server: Arc<Door>,
 ) -> io::Result<()> {
+    if let Some(why) = refusal_of_stranger(&stream, &accepted, server.stranger_advice).await {
+        // The protocol has no error for this. Clients report an unknown answer with its text.
+        accepted.reject(stream, format!("NOT_PERMITTED {why}\r\n").as_bytes()).await;
+        return Ok(());
+    }
     let name = format!("beanstalkd-{}", random_name());
     let client = Client::default();
     let held = BTreeMap::new();

@@ -20,7 +20,7 @@ use tokio::{
 use super::{Door, admin, job};
 use crate::{
     broker::Broker,
-    door::{hangup, random_name, read_command, read_line},
+    door::{hangup, random_name, read_command, read_line, refusal_of_stranger},
     error::{Error, Kind, missing, require},
     machine::{
         op::{Action, Demand, Order, Report, TaskOp},
@@ -108,12 +108,17 @@ pub(super) async fn serve(
     accepted: Accepted,
     server: Arc<Door>,
 ) -> io::Result<()> {
+    let refusal = refusal_of_stranger(&stream, &accepted, server.stranger_advice).await;
     let mut stream = BufReader::new(stream);
     let salt = random_name();
     let challenge = server.password.as_ref().map(|_| format!(r#","i":{ITERATIONS},"s":"{salt}""#));
     let greeting = format!("+HI {{\"v\":2{}}}\r\n", challenge.unwrap_or_default());
     stream.write_all(greeting.as_bytes()).await?;
     let line = read_line(&mut stream, MAX_GREETING).await?.unwrap_or_default();
+    if let Some(why) = refusal {
+        accepted.reject(stream, format!("-ERR {why}\r\n").as_bytes()).await;
+        return Ok(());
+    }
     let mut session = match Session::greet(server, &String::from_utf8_lossy(&line), &salt) {
         Ok(session) => session,
         Err(error) => return send(&mut stream, Err(error)).await,

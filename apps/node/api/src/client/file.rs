@@ -8,7 +8,7 @@ use std::{
 use aether_store::files::{Readers, replace};
 use serde::{Deserialize, Serialize};
 
-use super::{Client, ClientError, ClientOptions};
+use super::{Client, ClientError, ClientOptions, own_node::OwnNode};
 
 /// A running node's connection details: the owner-only file `api.json` in its data folder.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,13 +19,24 @@ pub struct ApiFile {
     pub pid: u32,
     /// The node's peer id.
     pub peer: String,
-    /// An admin token, if the API requires tokens. It is secret, so [`Debug`](fmt::Debug) hides it.
-    /// The node rotates it before it expires.
+    /// An admin token, which a node of release 0.1 may lack. It is secret, so [`Debug`](fmt::Debug)
+    /// hides it. The node rotates it before it expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     /// The API's certificate in PEM, if it uses TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
+}
+
+/// Returns the user id that owns a path.
+fn owner(path: &Path) -> Option<u32> {
+    #[cfg(unix)]
+    return path.metadata().ok().map(|found| std::os::unix::fs::MetadataExt::uid(&found));
+    #[cfg(not(unix))]
+    {
+        let _ = path;
+        None
+    }
 }
 
 impl fmt::Debug for ApiFile {
@@ -56,15 +67,32 @@ impl ApiFile {
         }
     }
 
-    /// Creates a client for the node.
+    /// Creates a client for the node. It sends nothing to another node that has taken the port.
     pub fn client(&self) -> Result<Client, ClientError> {
         Client::with(&self.api, &self.options())
     }
 
-    /// Returns client options with the file's token and server certificate. The file contains no
-    /// client certificate.
+    /// Like [`client`](Self::client), for a file that was read from this data folder.
+    #[doc(hidden)]
+    pub fn client_in(&self, data: &Path) -> Result<Client, ClientError> {
+        Client::with(&self.api, &self.options_in(data))
+    }
+
+    /// Returns client options with the file's token and server certificate, which reach only this
+    /// node. The file contains no client certificate.
     pub fn options(&self) -> ClientOptions {
+        self.options_for(None)
+    }
+
+    /// Like [`options`](Self::options), for a file that was read from this data folder.
+    #[doc(hidden)]
+    pub fn options_in(&self, data: &Path) -> ClientOptions {
+        self.options_for(owner(&Self::path(data)))
+    }
+
+    fn options_for(&self, owner: Option<u32>) -> ClientOptions {
         let mut options = ClientOptions::default();
+        options.node = Some(OwnNode { peer: self.peer.as_str().into(), owner, is_tls: false });
         if let Some(token) = &self.token {
             options = options.token(token);
         }

@@ -25,7 +25,7 @@ use rustls_platform_verifier::Verifier;
 use tokio::{io::AsyncReadExt as _, net::TcpStream};
 use tokio_rustls::TlsConnector;
 
-use super::ClientError;
+use super::{ClientError, own_node::OwnNode};
 use crate::tls::from_pem;
 
 /// Time to wait for the server to report a handshake failure.
@@ -37,6 +37,8 @@ pub struct ClientOptions {
     token: Option<String>,
     trust: Trust,
     identity: Option<(PathBuf, PathBuf)>,
+    /// The only node that gets requests, if the options come from its `api.json`.
+    pub(super) node: Option<OwnNode>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,6 +57,7 @@ impl fmt::Debug for ClientOptions {
             .field("token", &self.token.as_ref().map(|_| "(hidden)"))
             .field("trust", &self.trust)
             .field("identity", &self.identity)
+            .field("node", &self.node)
             .finish()
     }
 }

@@ -14,6 +14,8 @@ use crate::groups::{GroupEntry, Groups, group_problem};
 const NO_CHAIN: &str =
     "no chain has started on this node: see `aether evm init` and `aether group list`";
 
+const STRANGER_ADVICE: &str = "to serve everyone who can connect, start it with --evm 0.0.0.0:PORT";
+
 /// Starts the listener, if one is configured, and returns its URL.
 pub(super) async fn listen(
     first: &FirstChain,
@@ -40,6 +42,9 @@ pub(super) async fn listen(
         }
     });
     let mut server = server.origins(settings.origins).hosts(settings.hosts);
+    if address.ip().is_loopback() {
+        server = server.guard_dev_chains(STRANGER_ADVICE);
+    }
     let mut scheme = "http";
     if let Some(source) = Source::files(settings.certificate.as_deref(), settings.key.as_deref()) {
         server = server.tls(listeners.certificates.add("evm", source, None, |_| ())?);

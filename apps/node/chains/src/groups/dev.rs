@@ -4,7 +4,7 @@ use std::{fmt, path::PathBuf};
 
 use aether_core::SecretKey;
 use aether_mesh::identity::{self, IdentityError};
-use aether_node_frame::{settings::Override, terminal::Common};
+use aether_node_frame::{server::tokens, settings::Override, terminal::Common};
 use anyhow::ensure;
 use tempfile::TempDir;
 
@@ -34,6 +34,8 @@ impl DevFolder {
             }
             saved => saved?,
         }
+        // Anyone can derive that key, so it must not sign tokens.
+        tokens::create_separate_key(&folder.path)?;
         Ok(folder)
     }
 

@@ -1,7 +1,9 @@
-//! Authorization: compares a token's role with the role that a route requires.
+//! Authorization: compares a token's role with the role that a route requires. A client with
+//! full [`Trust`] needs no token.
 
 use std::{sync::Arc, time::Duration};
 
+use aether_listener::account::Stranger;
 use aether_mesh::{
     AccessError, Node,
     access::{Invite, Refusal, Role, wall_now},
@@ -22,6 +24,7 @@ use utoipa::openapi::{
 use utoipa_axum::router::OpenApiRouter;
 
 use super::{
+    Trust,
     openapi::operations,
     tokens::{ApiTokens, Caller, CallerSlot},
 };
@@ -41,6 +44,7 @@ pub(crate) struct Auth(Arc<Inner>);
 struct Inner {
     node: Node,
     tokens: Arc<ApiTokens>,
+    /// Whether every client needs a token, which the OpenAPI document says.
     needs_token: bool,
 }
 
@@ -55,6 +59,8 @@ struct Gate {
 enum Denied {
     /// There is no token.
     Missing,
+    /// There is no token, and the client isn't known as the node's own account.
+    Stranger(Stranger),
     /// The token is invalid.
     Invalid(String),
     /// The token's role is insufficient.
@@ -62,7 +68,7 @@ enum Denied {
 }
 
 impl Auth {
-    /// Creates a verifier. Unless `needs_token` is set, it allows every request.
+    /// Creates a verifier.
     pub(super) fn new(node: Node, tokens: Arc<ApiTokens>, needs_token: bool) -> Self {
         Self(Arc::new(Inner { node, tokens, needs_token }))
     }
@@ -78,11 +84,12 @@ impl Auth {
     }
 
     /// Checks a request's token, and notes in `caller` whose it is.
-    fn check(&self, headers: &HeaderMap, caller: &mut Caller) -> Result<(), Denied> {
-        if !self.0.needs_token {
-            return Ok(());
-        }
-        let token = Invite::parse(bearer_token(headers)?);
+    fn check(&self, trust: &Trust, headers: &HeaderMap, caller: &mut Caller) -> Result<(), Denied> {
+        let token = match (trust, bearer_token(headers)) {
+            _ if trust.is_full() => return Ok(()),
+            (Trust::Stranger(why), Err(_)) => return Err(Denied::Stranger(why.clone())),
+            (_, token) => Invite::parse(token?),
+        };
         let token = token.map_err(|error| Denied::Invalid(error.to_string()))?;
         caller.key = Some(token.id());
         caller.is_invite = token.genesis() != self.0.tokens.genesis();
@@ -153,6 +160,15 @@ impl IntoResponse for Denied {
                     next("")
                 ),
             ),
+            Self::Stranger(why) => (
+                StatusCode::UNAUTHORIZED,
+                "Bearer realm=\"aether\"".to_owned(),
+                format!(
+                    "missing API token, and {why}: send the header `Authorization: Bearer TOKEN` \
+                     (on the command line, use AETHER_TOKEN); {}",
+                    next("")
+                ),
+            ),
             Self::Invalid(why) => (
                 StatusCode::UNAUTHORIZED,
                 "Bearer realm=\"aether\", error=\"invalid_token\"".to_owned(),
@@ -178,7 +194,9 @@ async fn authorize(State(gate): State<Arc<Gate>>, request: Request, next: Next) 
     let auth = gate.auth.clone();
     // The route only labels the request: the role is the gate's.
     let route = request.extensions().get().map_or("", MatchedPath::as_str).into();
+    let trust = Trust::of(&request);
     let mut caller = Caller {
+        is_own_account: trust == Trust::OwnAccount,
         key: None,
         is_invite: false,
         has: None,
@@ -186,7 +204,7 @@ async fn authorize(State(gate): State<Arc<Gate>>, request: Request, next: Next) 
         route,
         is_refused: false,
     };
-    let checked = auth.check(request.headers(), &mut caller);
+    let checked = auth.check(&trust, request.headers(), &mut caller);
     if let Some(slot) = request.extensions().get::<CallerSlot>() {
         slot.get_or_init(|| Caller { is_refused: checked.is_err(), ..caller.clone() });
     }
@@ -195,7 +213,7 @@ async fn authorize(State(gate): State<Arc<Gate>>, request: Request, next: Next) 
         tracing::debug!(route = &*caller.route, ?denied, "API request denied");
         return denied.into_response();
     }
-    let headers = auth.0.needs_token.then(|| request.headers().clone());
+    let headers = (!trust.is_full()).then(|| request.headers().clone());
     let response = next.run(request).await;
     let kind = response.headers().get(header::CONTENT_TYPE);
     let is_stream = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));

@@ -3,18 +3,24 @@
 use std::{convert::Infallible, net::SocketAddr};
 
 use aether_listener::{Accepted, Listener, Tls};
-use aether_node_api::problem::{CONTENT_TYPE, NO_CERTIFICATE, Problem};
+use aether_mesh::PeerId;
+use aether_node_api::{
+    client::IDENTIFY,
+    problem::{CONTENT_TYPE, NO_CERTIFICATE, Problem},
+};
 use axum::{
-    Router,
+    Json, Router,
     extract::Request,
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
 use hyper::{body::Incoming, service::Service as _};
 use hyper_util::service::TowerToHyperService;
+use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Listeners, guard::is_probe, limiter::Limiter, listeners::serve_http};
+use super::{Listeners, Trust, guard::is_probe, limiter::Limiter, listeners::serve_http};
+use crate::settings::Auth;
 
 /// Maximum connections; further ones are refused.
 const MAX_CONNECTIONS: usize = 4096;
@@ -54,11 +60,27 @@ pub struct Server {
     /// verifies any certificate that is presented.
     needs_certificate: bool,
     requests: Limiter,
+    auth: Auth,
+    /// The id that a client gets for [`IDENTIFY`].
+    node: Option<PeerId>,
 }
 
 impl Server {
     pub fn new(router: Router, tls: Option<Tls>, needs_certificate: bool) -> Self {
-        Self { router, tls, needs_certificate, requests: Limiter::new(MAX_REQUESTS) }
+        let requests = Limiter::new(MAX_REQUESTS);
+        Self { router, tls, needs_certificate, requests, auth: Auth::Token, node: None }
+    }
+
+    /// Sets whose requests have full [`Trust`]. Default: nobody's.
+    #[must_use]
+    pub fn trusting(self, auth: Auth) -> Self {
+        Self { auth, ..self }
+    }
+
+    /// Tells the clients that ask which node they have reached.
+    #[must_use]
+    pub fn identifying(self, node: PeerId) -> Self {
+        Self { node: Some(node), ..self }
     }
 
     /// Serves until the node is told to stop, then drains.
@@ -71,8 +93,9 @@ impl Server {
 
     async fn accept(self, stream: TcpStream, accepted: Accepted) {
         let client = ClientAddress(accepted.peer());
+        let trust = Trust::of_connection(self.auth, &stream).await;
         let Some(tls) = &self.tls else {
-            let answer = |request| self.clone().answer(request, client, false);
+            let answer = |request| self.clone().answer(request, client, trust.clone(), false);
             return serve_http(stream, &accepted, answer).await;
         };
         let mut first = [0];
@@ -82,7 +105,7 @@ impl Server {
         let config = tls.borrow().clone();
         let Some(stream) = accepted.handshake(stream, config).await else { return };
         let has_certificate = stream.get_ref().1.peer_certificates().is_some();
-        let answer = |request| self.clone().answer(request, client, has_certificate);
+        let answer = |request| self.clone().answer(request, client, trust.clone(), has_certificate);
         serve_http(stream, &accepted, answer).await;
     }
 
@@ -90,15 +113,19 @@ impl Server {
         self,
         mut request: Request<Incoming>,
         client: ClientAddress,
+        trust: Trust,
         has_certificate: bool,
     ) -> Result<Response, Infallible> {
         request.extensions_mut().insert(client);
+        request.extensions_mut().insert(trust);
         let is_stranger = self.needs_certificate && !has_certificate;
         let router = TowerToHyperService::new(self.router);
         let mut response = if is_probe(request.uri()) {
             router.call(request).await?
         } else if is_stranger {
             Problem::new(StatusCode::FORBIDDEN, NO_CERTIFICATE).into_response()
+        } else if let Some(node) = self.node.filter(|_| request.headers().contains_key(IDENTIFY)) {
+            Json(json!({ "peer": node.to_string() })).into_response()
         } else {
             match self.requests.admit().await {
                 Ok(_permit) => router.call(request).await?,

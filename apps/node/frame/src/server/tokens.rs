@@ -1,9 +1,9 @@
 //! API tokens.
 //!
 //! API tokens reuse the access control of closed meshes. A node's API is modelled as a closed mesh
-//! with one member: its [`genesis`] has a fixed name, and the node's key as its only admin. A token
-//! is an invite to that mesh. No node actually runs that mesh, so a token grants access to no real
-//! mesh, and stays valid whichever mesh the node is in.
+//! with one member: its [`genesis`] has a fixed name, and the [`signing_key`] as its only admin. A
+//! token is an invite to that mesh. No node actually runs that mesh, so a token grants access to no
+//! real mesh, and stays valid whichever mesh the node is in.
 //!
 //! Revocations are stored one per line in the file `api-revocations` in the data folder. The file
 //! is replaced whole under a folder lock, so both the node and a command can write it. Expired
@@ -38,6 +38,22 @@ pub fn genesis(node: PublicKey) -> Genesis {
     Genesis::closed(NAME, [node]).expect("the node's key is valid and the name is within the limit")
 }
 
+/// The key that signs tokens in place of the node's own, if the data folder has it.
+const SEPARATE_KEY: &str = "api-tokens.key";
+
+/// Makes a random key sign the tokens of a node whose own key is no secret.
+pub fn create_separate_key(data: &Path) -> Result<(), IdentityError> {
+    identity::load_or_create(&data.join(SEPARATE_KEY)).map(drop)
+}
+
+/// Loads the key that signs a node's tokens. Anyone who can read it controls the API.
+pub fn signing_key(data: &Path) -> Result<SecretKey, IdentityError> {
+    match identity::load(&data.join(SEPARATE_KEY)) {
+        Err(IdentityError::Missing { .. }) => identity::load(&data.join("identity.key")),
+        loaded => loaded,
+    }
+}
+
 /// Returns the path of the revocations file.
 pub fn revocations_file(data: &Path) -> PathBuf {
     data.join("api-revocations")
@@ -46,6 +62,8 @@ pub fn revocations_file(data: &Path) -> PathBuf {
 /// What the check of a request's token found.
 #[derive(Clone, Debug)]
 pub struct Caller {
+    /// Whether the client runs under the node's own account, and so needs no token.
+    pub is_own_account: bool,
     /// The key of the token, valid or not. `None` if there is none, or the node asks for none.
     pub key: Option<PublicKey>,
     /// Whether the token is an invite to a mesh, or anything else that this node didn't issue.

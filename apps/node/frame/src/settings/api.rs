@@ -44,7 +44,7 @@ impl Default for Api {
         Self {
             listen: DEFAULT_API,
             hosts: Vec::new(),
-            auth: Auth::None,
+            auth: Auth::Account,
             tls: false,
             certificate: None,
             key: None,
@@ -112,10 +112,12 @@ fn reachable(mut bound: SocketAddr) -> SocketAddr {
 #[serde(rename_all = "lowercase")]
 pub enum Auth {
     /// No authentication: anyone who can connect has full access.
-    #[default]
     None,
     /// Requests need a token, whose role limits their access.
     Token,
+    /// The node's own account and root have full access. Anyone else needs a token.
+    #[default]
+    Account,
 }
 
 impl Section for Api {
@@ -134,9 +136,9 @@ impl Section for Api {
         ),
         key(
             "api.auth",
-            "API authentication: none, or token (requires a token from `aether api token` or an \
-             invite to this node's closed mesh).",
-            "\"none\"",
+            "Who needs a token, from `aether api token` or as an invite to this node's closed \
+             mesh: account (all but the node's own account and root), token (everyone) or none.",
+            "\"account\"",
         ),
         key(
             "api.tls",
@@ -171,11 +173,10 @@ impl Section for Api {
                            api.certificate and api.key";
             return Err(sources.invalid("api.client_ca", message));
         }
-        if !self.listen.ip().is_loopback() && self.auth == Auth::None {
+        if !self.listen.ip().is_loopback() && self.auth != Auth::Token {
             let message = format!(
-                "{} is reachable from other machines, and anyone who connects can control the \
-                 node: set api.auth = \"token\", preferably with api.tls = true, or listen on \
-                 127.0.0.1",
+                "{} is reachable from other machines: set api.auth = \"token\", preferably with \
+                 api.tls = true, or listen on 127.0.0.1",
                 self.listen
             );
             return Err(sources.invalid("api.listen", message));

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use aether_node_api::{
-    client::{ApiFile, Client, ClientError, ClientOptions},
+    client::{ApiFile, Client, ClientError, ClientOptions, WrongListener},
     problem::Problem,
 };
 use anyhow::Context as _;
@@ -60,13 +60,14 @@ impl Connected {
             );
             return Err(NoNode(message).into());
         };
-        Self::by_file(&file, &path, remote)
+        Self::by_file(&file, &data, remote)
     }
 
-    fn by_file(file: &ApiFile, path: &Path, remote: &Remote) -> anyhow::Result<Self> {
+    fn by_file(file: &ApiFile, data: &Path, remote: &Remote) -> anyhow::Result<Self> {
+        let path = ApiFile::path(data);
         let url_source = format!("from {}, written by process {}", path.display(), file.pid);
-        let client = Client::with(&file.api, &remote.apply_to(file.options()))?;
-        let found_in = path.parent().map(|data| (data.to_owned(), remote.clone()));
+        let client = Client::with(&file.api, &remote.apply_to(file.options_in(data)))?;
+        let found_in = Some((data.to_owned(), remote.clone()));
         Ok(Self { client, url_source, locked: None, found_in })
     }
 
@@ -75,14 +76,14 @@ impl Connected {
     pub fn moved(&self) -> Option<Self> {
         let (data, remote) = self.found_in.as_ref()?;
         let file = ApiFile::read(data).ok()?.filter(|file| file.api != self.client.url())?;
-        Self::by_file(&file, &ApiFile::path(data), remote).ok()
+        Self::by_file(&file, data, remote).ok()
     }
 
     /// Uses the data folder if this user can read it, and else the address in the settings.
     fn to_system(system: SystemNode, remote: &Remote) -> anyhow::Result<Self> {
         let file = system.file.display();
-        match system.data.as_ref().map(|data| (ApiFile::read(data), ApiFile::path(data))) {
-            Some((Ok(Some(found)), path)) => return Self::by_file(&found, &path, remote),
+        match system.data.as_ref().map(|data| (ApiFile::read(data), data)) {
+            Some((Ok(Some(found)), data)) => return Self::by_file(&found, data, remote),
             Some((Ok(None), _)) => {
                 let why = format!("the system's node of {file} isn't running; {START_SERVICE}");
                 return Err(NoNode(why).into());
@@ -110,11 +111,19 @@ impl Connected {
             });
         }
         result.map_err(|error| match (&error, &self.locked) {
-            (ClientError::Unreachable { .. }, locked) => {
+            (ClientError::Unreachable { source, .. }, locked) => {
                 let start =
                     if locked.is_some() { START_SERVICE } else { "start it with `aether run`" };
                 let url = self.client.url();
-                NoNode(format!("no node answers at {url} ({}); {start}", self.url_source)).into()
+                let from = &self.url_source;
+                NoNode(match WrongListener::within(source) {
+                    None => format!("no node answers at {url} ({from}); {start}"),
+                    Some(why) => {
+                        let why = super::output::sanitize(&why.to_string());
+                        format!("the node at {url} ({from}) has stopped, and {why}; {start}")
+                    }
+                })
+                .into()
             }
             (
                 ClientError::Refused(Problem { status: 401, .. }) | ClientError::Untrusted { .. },

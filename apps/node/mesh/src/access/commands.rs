@@ -90,7 +90,7 @@ impl Node {
     async fn local(common: &Common, genesis: &Genesis) -> Option<Self> {
         let data = common.data_folder().ok()?;
         let file = ApiFile::read(&data).ok().flatten()?;
-        let node = Self::fetch(&file.client().ok()?).await.ok()?;
+        let node = Self::fetch(&file.client_in(&data).ok()?).await.ok()?;
         (node.status.mesh.id == genesis.mesh_id().to_string()).then_some(node)
     }
 

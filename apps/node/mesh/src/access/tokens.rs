@@ -8,7 +8,7 @@ use std::{
 
 use aether_mesh::{
     access::{Invite, Issuer, PublicKey, Revocation, Role, SecretKey, TokenError, wall_now},
-    identity::{self, peer_id},
+    identity::peer_id,
 };
 use aether_node_api::client::ClientError;
 #[cfg(unix)]
@@ -34,9 +34,8 @@ pub(crate) async fn api(common: &Common, command: Api) -> anyhow::Result<()> {
     }
 }
 
-/// Loads the node's key. Anyone who can read this key controls access to the API.
 fn key(data: &Path) -> anyhow::Result<SecretKey> {
-    let key = identity::load(&data.join("identity.key"));
+    let key = tokens::signing_key(data);
     key.context("failed to load the node's key, which signs tokens; run this on the node's machine")
 }
 

@@ -11,14 +11,24 @@ use serde::{Deserialize, Serialize};
 pub struct MetricsSettings {
     #[serde(deserialize_with = "values::some_socket")]
     pub(super) listen: Option<SocketAddr>,
+    #[serde(deserialize_with = "values::word")]
+    pub(super) trust_network: bool,
 }
 
 impl Section for MetricsSettings {
     const NAME: &str = "metrics";
-    const KEYS: &[Key] = &[key(
-        "metrics.listen",
-        "Listen address for only /metrics and the health checks, over plain HTTP and without a \
+    const KEYS: &[Key] = &[
+        key(
+            "metrics.listen",
+            "Listen address for only /metrics and the health checks, over plain HTTP and without a \
          token. Default: none.",
-        "\"127.0.0.1:7090\"",
-    )];
+            "\"127.0.0.1:7090\"",
+        ),
+        key(
+            "metrics.trust_network",
+            "Let other accounts read /metrics at a loopback address. Any other address serves \
+         everyone.",
+            "false",
+        ),
+    ];
 }

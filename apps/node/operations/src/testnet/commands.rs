@@ -212,11 +212,10 @@ async fn until_ready(folder: &Folder) -> anyhow::Result<Vec<NodeState>> {
                 let log = fs::read_to_string(folder.log(failed.node))?;
                 bail!("node {} has exited: {}", failed.node, log.lines().last().unwrap_or(""));
             }
-            let manifest = folder.manifest()?;
-            match first_obstacle(&manifest, &states).await {
+            match first_obstacle(folder, &states).await {
                 Some(obstacle) => waiting_for = obstacle,
                 None => {
-                    examples::install(&manifest).await.context("failed to serve the examples")?;
+                    examples::install(folder).await.context("failed to serve the examples")?;
                     return Ok(states);
                 }
             }
@@ -230,9 +229,9 @@ async fn until_ready(folder: &Folder) -> anyhow::Result<Vec<NodeState>> {
 }
 
 /// Names the first node that isn't ready, and why. Asking all at once would slow their start.
-async fn first_obstacle(manifest: &Manifest, states: &[NodeState]) -> Option<String> {
+async fn first_obstacle(folder: &Folder, states: &[NodeState]) -> Option<String> {
     for state in states {
-        if let Some(why) = obstacles(manifest, state).await.first() {
+        if let Some(why) = obstacles(folder, state).await.first() {
             return Some(format!("node {}: {why}", state.node));
         }
     }
@@ -241,7 +240,7 @@ async fn first_obstacle(manifest: &Manifest, states: &[NodeState]) -> Option<Str
 
 /// Gives the site a page, unless it has a source.
 async fn publish_home_page(folder: &Folder) -> anyhow::Result<()> {
-    let client = summary::client(&folder.manifest()?, 1)?;
+    let client = summary::client(folder, 1)?;
     if client.site(None).await?.source.is_none() {
         fs::create_dir_all(folder.site())?;
         fs::write(folder.site().join("index.html"), HOME_PAGE)?;

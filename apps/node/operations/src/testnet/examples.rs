@@ -5,7 +5,7 @@ use aether_node_web::apps::folder::upload;
 use futures::future::try_join_all;
 use serde_json::json;
 
-use super::layout::Manifest;
+use super::layout::Folder;
 
 pub(super) struct Example {
     /// The name of the app, and of its space.
@@ -50,9 +50,10 @@ pub(super) const EXAMPLES: &[Example] = &[
 ];
 
 /// Installs the examples on the servers that lack them.
-pub(super) async fn install(manifest: &Manifest) -> anyhow::Result<()> {
+pub(super) async fn install(folder: &Folder) -> anyhow::Result<()> {
+    let manifest = folder.manifest()?;
     let on_node = async |node| {
-        let client = super::summary::client(manifest, node)?;
+        let client = super::summary::client(folder, node)?;
         let present = client.apps().await?;
         for Example { name, files, grants, samples } in EXAMPLES {
             if present.iter().all(|app| app.name != *name) {

@@ -12,6 +12,7 @@ use aether_mesh::{PeerId, identity};
 use aether_node_chains::ledgers::commands::dev;
 use aether_node_frame::{
     founding::node_key,
+    server::tokens,
     settings::{SettingsError, cluster, values},
     system,
     terminal::output,
@@ -379,6 +380,10 @@ impl Folder {
     /// Writes a node's config file, its shared log, and the keys of the funded accounts.
     pub(super) fn prepare(&self, manifest: &Manifest, node: u8) -> anyhow::Result<()> {
         files::create_private_dir(&self.data(node))?;
+        if manifest.identity.is_none() {
+            // The nodes' keys follow from the shared secret, so they must not sign tokens.
+            tokens::create_separate_key(&self.data(node))?;
+        }
         let logs = self.data(node).join("logs");
         if manifest.is_server(node) && !logs.exists() {
             fs::create_dir(&logs)?;

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
-use aether_node_api::{client::Client, testnet::TestnetProcess as Process};
+use aether_node_api::{
+    client::{ApiFile, Client},
+    testnet::TestnetProcess as Process,
+};
 use aether_node_chains::ledgers::commands::dev;
 use aether_node_frame::terminal::{Output, output};
+use anyhow::Context as _;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -21,16 +25,18 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 
 const HAS_CHAIN: bool = cfg!(feature = "evm");
 
-pub(super) fn client(manifest: &Manifest, node: u8) -> anyhow::Result<Client> {
-    Ok(Client::new(&format!("http://{}", manifest.address(node, Listener::Api)))?)
+pub(super) fn client(folder: &Folder, node: u8) -> anyhow::Result<Client> {
+    let data = folder.data(node);
+    let file = ApiFile::read(&data)?.with_context(|| format!("node {node} is not running"))?;
+    Ok(file.client_in(&data)?)
 }
 
 /// Returns why a node is not ready, in its own words; nothing if it is.
-pub(super) async fn obstacles(manifest: &Manifest, state: &NodeState) -> Vec<String> {
+pub(super) async fn obstacles(folder: &Folder, state: &NodeState) -> Vec<String> {
     if state.process != Process::Running {
         return vec![format!("{:?}", state.process).to_lowercase()];
     }
-    let health = async { client(manifest, state.node).ok()?.health().await.ok() };
+    let health = async { client(folder, state.node).ok()?.health().await.ok() };
     match timeout(HEALTH_TIMEOUT, health).await {
         Ok(Some(health)) => health.reasons,
         _ => vec!["the node doesn't answer yet".to_owned()],
@@ -110,7 +116,7 @@ pub(super) async fn print_nodes(
     states: &[NodeState],
 ) -> anyhow::Result<()> {
     let manifest = &folder.manifest()?;
-    let reasons = join_all(states.iter().map(|state| obstacles(manifest, state))).await;
+    let reasons = join_all(states.iter().map(|state| obstacles(folder, state))).await;
     let nodes = states.iter().zip(&reasons);
     if format == Output::Json {
         let nodes = nodes.map(|(state, reasons)| node_json(folder, manifest, state, reasons));

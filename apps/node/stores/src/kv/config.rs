@@ -22,12 +22,17 @@ pub struct Kv {
     pub key: Option<PathBuf>,
     /// PEM file with CA certificates. Clients must present a certificate issued by one.
     pub client_ca: Option<PathBuf>,
-    /// Whether other machines may use the API without a client certificate.
+    /// Whether other accounts and machines may use the API without a client certificate.
     #[serde(deserialize_with = "values::word")]
     pub trust_network: bool,
 }
 
 impl Kv {
+    /// Whether the listeners serve more than the node's own account.
+    pub(super) const fn admits_others(&self) -> bool {
+        self.client_ca.is_some() || self.trust_network
+    }
+
     /// Returns the store and the address of each listener.
     #[doc(hidden)]
     pub fn listeners(&self) -> Result<Vec<(String, SocketAddr)>, String> {
@@ -62,8 +67,8 @@ impl Section for Kv {
         ),
         key(
             "kv.trust_network",
-            "Let other machines use the etcd-compatible API without a client certificate. They can \
-             then change everything in the store.",
+            "Let other accounts and machines use the etcd-compatible API without a client \
+             certificate. They can then change everything in the store.",
             "false",
         ),
     ];
@@ -78,7 +83,7 @@ impl Section for Kv {
             (None, None, Some(_)) => return Err(sources.invalid("kv.client_ca", together)),
             _ => {}
         }
-        let is_guarded = self.client_ca.is_some() || self.trust_network;
+        let is_guarded = self.admits_others();
         match listeners.iter().find(|(_, address)| !is_guarded && !address.ip().is_loopback()) {
             None => Ok(()),
             Some((_, address)) => Err(sources.invalid(

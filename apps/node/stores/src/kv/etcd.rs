@@ -10,6 +10,9 @@ use tokio::net::TcpListener;
 use super::config::Kv;
 use crate::raft::Registry;
 
+const STRANGER_ADVICE: &str =
+    "to admit it, set kv.client_ca or kv.trust_network in the settings of the node";
+
 /// Starts the configured listeners. A listener whose store doesn't exist yet refuses calls until
 /// the store is created.
 pub(super) async fn listen(
@@ -33,6 +36,9 @@ pub(super) async fn listen(
         let mut server = Door::to(move || stores.get(&name).map_err(|problem| problem.detail));
         if let Some(tls) = &tls {
             server = server.reloading_tls(tls.clone());
+        }
+        if !settings.admits_others() {
+            server = server.own_account_only(STRANGER_ADVICE);
         }
         listeners.spawn(server.run_until(socket, listeners.stop()));
     }

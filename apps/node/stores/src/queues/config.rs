@@ -20,7 +20,7 @@ pub struct Queue {
     /// The address of the beanstalkd listener.
     #[serde(deserialize_with = "values::some_socket")]
     pub beanstalkd: Option<SocketAddr>,
-    /// Whether other machines may use these listeners without a password.
+    /// Whether other accounts and machines may use these listeners without a password.
     #[serde(deserialize_with = "values::word")]
     pub trust_network: bool,
     /// Whether every node of the mesh may push tasks and work on them.
@@ -48,8 +48,8 @@ impl Section for Queue {
         ),
         key(
             "queue.trust_network",
-            "Let other machines use the Faktory and beanstalkd listeners without a password. They \
-             can then delete all tasks.",
+            "Let other accounts and machines use the Faktory and beanstalkd listeners without a \
+             password. They can then delete all tasks.",
             "false",
         ),
         key(

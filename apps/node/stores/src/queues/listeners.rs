@@ -14,6 +14,12 @@ use tokio::{net::TcpListener, sync::Mutex};
 use super::config::{Queue, nats::Nats};
 use crate::raft::Observer;
 
+const NATS_ADVICE: &str =
+    "to admit it, set nats.credentials or nats.trust_network in the settings of the node";
+const FAKTORY_ADVICE: &str =
+    "to admit it, set queue.faktory_password or queue.trust_network in the settings of the node";
+const BEANSTALKD_ADVICE: &str = "to admit it, set queue.trust_network in the settings of the node";
+
 /// Returns an observer that switches the listeners (through `slot`) and the gateway to the new
 /// broker whenever the node's broker changes.
 pub(super) fn follow_broker(node: &Node, slot: BrokerSlot, has_gateway: bool) -> Observer<Broker> {
@@ -67,17 +73,28 @@ pub(super) async fn listen(
             .transpose()?;
         let socket = bind("nats", if tls.is_some() { "tls" } else { "nats" }, address).await?;
         let server = nats::Door::open(start.node, options).await?;
-        let server = tls.into_iter().fold(server, nats::Door::reloading_tls);
+        let mut server = tls.into_iter().fold(server, nats::Door::reloading_tls);
+        if !nats.admits_others() {
+            server = server.own_account_only(NATS_ADVICE);
+        }
         listeners.spawn(server.run_until(socket, listeners.stop()));
     }
     if let Some(address) = queue.faktory {
         let server = faktory::Door::new(slot.clone());
-        let server = queue.faktory_password.iter().fold(server, faktory::Door::password);
+        let server = match &queue.faktory_password {
+            Some(password) => server.password(password),
+            None if queue.trust_network => server,
+            None => server.own_account_only(FAKTORY_ADVICE),
+        };
         listeners.spawn(server.run_until(bind("faktory", "tcp", address).await?, listeners.stop()));
     }
     if let Some(address) = queue.beanstalkd {
         let socket = bind("beanstalkd", "tcp", address).await?;
-        listeners.spawn(beanstalkd::Door::new(slot.clone()).run_until(socket, listeners.stop()));
+        let mut server = beanstalkd::Door::new(slot.clone());
+        if !queue.trust_network {
+            server = server.own_account_only(BEANSTALKD_ADVICE);
+        }
+        listeners.spawn(server.run_until(socket, listeners.stop()));
     }
     Ok(endpoints)
 }

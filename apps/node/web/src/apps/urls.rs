@@ -17,7 +17,7 @@ pub(super) struct Urls {
     /// The origins of the listeners for visitors, by app.
     pub(super) public: BTreeMap<String, String>,
     pub(super) edge: Option<EdgeLink>,
-    /// Whether an invite is needed at the API's port too, since reaching it proves nothing.
+    /// Whether even the node's own account needs an invite at the API's port.
     pub(super) needs_invite: bool,
     /// Whether a link that works only on this machine will do, as on a testnet.
     pub(super) has_local_guests: bool,

@@ -160,7 +160,7 @@ impl DevChain {
         let rows: Vec<_> =
             keys().map(|key| format!("{} {}", key.address(), key.secret())).collect();
         let tests = match is_dev {
-            true => "Hardhat's and anvil's methods are on: whoever reaches rpc can change anything",
+            true => "Hardhat's and anvil's methods are on: a client of rpc can change anything",
             false => "off, since this chain started with rules version 1: use a new folder",
         };
         let first = dev::Key::test(0).secret();

@@ -96,11 +96,12 @@ impl Pending {
         let time = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
         let credential = if caller.is_invite { "invite" } else { "token" };
         let who = caller.key.map(|key| format!("{credential} {}", peer_id(&key)));
+        let tokenless = if caller.is_own_account { "account" } else { "anonymous" };
         let path: String = self.uri.path().chars().take(MAX_PATH).collect();
         AuditEntry {
             time,
             kind,
-            who: who.unwrap_or_else(|| "anonymous".to_owned()),
+            who: who.unwrap_or_else(|| tokenless.to_owned()),
             role: caller.has.map(|role| role.to_string()),
             client: self.client.map(|ClientAddress(address)| address.to_string()),
             // A client can make a method up.

@@ -22,12 +22,17 @@ pub struct Nats {
     pub certificate: Option<PathBuf>,
     /// PEM file with the certificate's key.
     pub key: Option<PathBuf>,
-    /// Whether other machines may use the listener without credentials.
+    /// Whether other accounts and machines may use the listener without credentials.
     #[serde(deserialize_with = "values::word")]
     pub trust_network: bool,
 }
 
 impl Nats {
+    /// Whether the listener serves more than the node's own account.
+    pub(crate) const fn admits_others(&self) -> bool {
+        self.credentials.is_some() || self.trust_network
+    }
+
     pub fn credentials(&self) -> Option<Credentials> {
         let text = self.credentials.as_ref()?;
         Some(match text.split_once(':') {
@@ -62,7 +67,8 @@ impl Section for Nats {
         key("nats.key", "PEM file with the certificate's private key.", "\"/etc/aether/nats.key\""),
         key(
             "nats.trust_network",
-            "Let other machines connect without credentials. They can then read all messages.",
+            "Let other accounts and machines connect without credentials. They can then read all \
+             messages.",
             "false",
         ),
     ];
@@ -82,7 +88,7 @@ impl Section for Nats {
                 sources.invalid("nats.advertise", "expected the HOST:PORT that clients connect to")
             );
         }
-        let is_guarded = self.credentials.is_some() || self.trust_network;
+        let is_guarded = self.admits_others();
         match self.listen.filter(|address| !is_guarded && !address.ip().is_loopback()) {
             None => Ok(()),
             Some(address) => Err(sources.invalid(

@@ -6,6 +6,7 @@ use aether_node_api::{
     apps::{AppGrant, AppResource, AppSource},
     problem::Problem,
 };
+use aether_node_frame::server::Trust;
 use aether_node_spaces::users::{Caller, guest_name};
 use axum::{extract::Request, http::header};
 
@@ -24,6 +25,7 @@ pub(super) struct Visit {
     pub(super) origins: Arc<Origins>,
     pub(super) app: String,
     way: Way,
+    trust: Trust,
     pub(super) host: String,
     address: IpAddr,
     bearer: Option<String>,
@@ -96,7 +98,8 @@ impl Visit {
         let bearer = bearer.map(str::to_owned);
         let cookie = cookie.unwrap_or_default().to_owned();
         let address = address_of(request);
-        Self { origins, app, way, host: host(headers).to_owned(), address, bearer, cookie }
+        let trust = Trust::of(request);
+        Self { origins, app, way, trust, host: host(headers).to_owned(), address, bearer, cookie }
     }
 
     pub(super) fn cookie_prefix(&self) -> String {
@@ -120,9 +123,9 @@ impl Visit {
         guests_with(app, &self.cookie)
     }
 
-    /// Whether it came through an API that takes everyone for the node's user.
+    /// Whether it came to the API's port, which takes its sender for the node's user.
     pub(super) fn is_owner(&self) -> bool {
-        self.way == Way::Api && !self.origins.host.urls.needs_invite
+        self.way == Way::Api && self.trust.is_full()
     }
 
     pub(super) fn audience(&self) -> &Audience {
