@@ -52,6 +52,18 @@ impl fmt::Debug for ApiFile {
     }
 }
 
+impl ClientOptions {
+    /// Returns options for the node of a data folder that this user can't read. They reach only a
+    /// listener of the folder's owner, unless that is root, which may share it with the node.
+    #[doc(hidden)]
+    pub fn for_owner_of(data: &Path) -> Self {
+        let mut options = Self::default();
+        let node = |owner| OwnNode { peer: None, owner: Some(owner), is_tls: false };
+        options.node = owner(data).filter(|owner| *owner != 0).map(node);
+        options
+    }
+}
+
 impl ApiFile {
     /// Returns the file's path in a data folder.
     pub fn path(data: &Path) -> PathBuf {
@@ -92,7 +104,8 @@ impl ApiFile {
 
     fn options_for(&self, owner: Option<u32>) -> ClientOptions {
         let mut options = ClientOptions::default();
-        options.node = Some(OwnNode { peer: self.peer.as_str().into(), owner, is_tls: false });
+        options.node =
+            Some(OwnNode { peer: Some(self.peer.as_str().into()), owner, is_tls: false });
         if let Some(token) = &self.token {
             options = options.token(token);
         }

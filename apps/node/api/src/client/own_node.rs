@@ -65,8 +65,9 @@ impl WrongListener {
 /// The node that a client is meant for.
 #[derive(Clone, Debug)]
 pub(super) struct OwnNode {
-    pub(super) peer: Arc<str>,
-    /// The user id that owns the node's `api.json`, if that is known.
+    /// The peer id, if that is known.
+    pub(super) peer: Option<Arc<str>>,
+    /// The user id that owns the node's files, if that is known.
     pub(super) owner: Option<u32>,
     pub(super) is_tls: bool,
 }
@@ -87,7 +88,7 @@ impl OwnNode {
         if let Some(user) = account::other_listener(address, self.owner) {
             return Err(WrongListener::OtherAccount(user).into());
         }
-        if self.is_tls {
+        if self.is_tls || self.peer.is_none() {
             return Ok(());
         }
         let (status, body) = ask_identity(stream, address).await?;
@@ -96,7 +97,7 @@ impl OwnNode {
 
     fn judge(&self, status: StatusCode, body: &[u8]) -> Result<(), WrongListener> {
         match (serde_json::from_slice(body), serde_json::from_slice::<Problem>(body)) {
-            (Ok(Identity { peer }), _) if *peer == *self.peer => Ok(()),
+            (Ok(Identity { peer }), _) if Some(&*peer) == self.peer.as_deref() => Ok(()),
             (Ok(Identity { peer }), _) => Err(WrongListener::OtherNode(peer)),
             // A node of an earlier release that wants tokens. It refuses those of other nodes.
             (_, Ok(_)) if status == StatusCode::UNAUTHORIZED => Ok(()),

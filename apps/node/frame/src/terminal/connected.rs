@@ -91,7 +91,8 @@ impl Connected {
             Some((Err(_), _)) | None => {}
         }
         let url = system.url().with_context(|| system.advice())?;
-        let client = Client::with(&url, &remote.apply_to(ClientOptions::default()))?;
+        let options = system.data.as_deref().map(ClientOptions::for_owner_of).unwrap_or_default();
+        let client = Client::with(&url, &remote.apply_to(options))?;
         Ok(Self {
             client,
             url_source: format!("from {file}"),
