@@ -46,11 +46,12 @@
 //!   **feed**: one author's append-only log, whose entries are numbered, linked by BLAKE3 and
 //!   signed with Ed25519. State is a pure function of a set of feed entries.
 //!
-//! A space's [`Mode`], fixed at creation, determines who may read and write: either everyone with
-//! its ticket, or only members who are [granted](Space::grant) a [`Role`]. [`Space::remove`]
-//! revokes a role. All replicas evaluate grants and removals identically, in whatever order they
-//! receive them ([`proto::access`]). Any writer can fill the disks of all other nodes, so give
-//! write access, or the ticket of an open space, only to those you trust with that.
+//! A space's [`Mode`], fixed at creation, determines who may read and write: by default only
+//! members with a [`Role`], which the creator's ticket or a [grant](Space::grant) gives, and in an
+//! open space everyone with its ticket. [`Space::remove`] revokes a role. All replicas evaluate
+//! grants and removals identically, in whatever order they receive them ([`proto::access`]). Any
+//! writer can fill the disks of all other nodes, so give write access, or a ticket, only to those
+//! you trust with that.
 //!
 //! Overwritten and removed values go at the next [checkpoint](Space::checkpoint), which an owner's
 //! node makes by itself. A [compaction](Space::compact) erases them from the disks at once.

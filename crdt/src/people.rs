@@ -10,6 +10,7 @@
 //! | contacts.rs | finding a person's nodes, in whichever private mesh they are |
 //! | catching_up.rs, expelling.rs | expelling a lost device without losing its writes |
 //! | introductions.rs | the names of authors, in any kind of space |
+//! | tickets.rs | the standing invite that a new space's tickets carry |
 //! | tending.rs | the task that makes spaces follow the cards |
 //! | handle.rs, linking.rs, recovery.rs, members.rs, invites.rs | the operations of users |
 
@@ -49,6 +50,8 @@ mod service;
 mod serving;
 #[cfg(feature = "net")]
 mod tending;
+#[cfg(feature = "net")]
+mod tickets;
 #[cfg(feature = "net")]
 mod words;
 

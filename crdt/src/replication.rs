@@ -51,6 +51,7 @@ pub(crate) use self::{
     storage::{FeedTable, SpaceSnapshot, SpaceStore},
     task::{PartitionRequest, PresenceRequest, is_visible, owner_key, subject_of, wall},
     task_set::{EventSource, TaskSet},
+    ticket::TicketInvite,
 };
 #[cfg(feature = "net")]
 pub use self::{

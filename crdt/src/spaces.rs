@@ -92,19 +92,24 @@ impl Spaces {
         People::new(Arc::clone(&self.driver))
     }
 
-    /// Creates a space that everyone with its [ticket](Space::ticket) may read and write. Names
-    /// need not be unique: the id identifies a space.
+    /// Creates a space in which reading and writing [need a role](Mode::Granted). Everyone who
+    /// joins with this node's [ticket](Space::ticket) becomes a writer, until the first
+    /// [removal](Space::remove). Names need not be unique: the id identifies a space.
     ///
     /// # Errors
     /// The name is longer than 255 bytes, or the disk fails.
     pub async fn create(&self, name: &str) -> Result<Space, OpenError> {
-        self.create_as(name, Mode::Open).await
+        let genesis = self.new_genesis(name, Mode::Granted)?;
+        // First, so that a crash leaves no space without its invite.
+        let invited = self.people().add_standing_invite(genesis.space_id()).await;
+        invited.map_err(PeopleError::into_open_error)?;
+        self.found(genesis, false).await
     }
 
-    /// Creates a space that restricts [writing](Mode::Readable), or also [reading](Mode::Granted).
-    /// Only this node has the owner key. The node becomes an admin, and can [grant](Space::grant)
-    /// roles to others. A [private](Mode::Private) space is owned by this node's [person](People)
-    /// instead, if it has one, and all of their devices become admins.
+    /// Creates a space of a given mode, whose tickets give no role. Only this node has the owner
+    /// key. Unless the space is [open](Mode::Open), the node becomes an admin, and can
+    /// [grant](Space::grant) roles to others. A [private](Mode::Private) space is owned by this
+    /// node's [person](People) instead, if it has one, and all of their devices become admins.
     ///
     /// # Errors
     /// The name is longer than 255 bytes, the mode isn't supported, or the disk fails.
@@ -159,9 +164,17 @@ impl Spaces {
 
     /// Creates a space, optionally as the control space of a partitioned map.
     async fn create_with(&self, name: &str, mode: Mode, is_map: bool) -> Result<Space, OpenError> {
+        self.found(self.new_genesis(name, mode)?, is_map).await
+    }
+
+    fn new_genesis(&self, name: &str, mode: Mode) -> Result<Genesis, OpenError> {
         let salt = salt();
         let owner = owner_key(self.driver.node.secret_key(), &salt).public();
-        let space = self.open_with(Genesis::new(mode, salt, name, [owner])?, is_map).await?;
+        Ok(Genesis::new(mode, salt, name, [owner])?)
+    }
+
+    async fn found(&self, genesis: Genesis, is_map: bool) -> Result<Space, OpenError> {
+        let space = self.open_with(genesis, is_map).await?;
         space.enable_checkpoints().await;
         Ok(space)
     }
@@ -169,18 +182,54 @@ impl Spaces {
     /// Joins the space that a ticket names. Its contents arrive as soon as a member that has them
     /// is reachable. Joining again returns the same space.
     ///
-    /// With an [invite](Space::invite) for a ticket, it first gets its role from the inviting node.
+    /// With an [invite](Space::invite), or a ticket that [carries one](Ticket::role), this node
+    /// first gets its role from the inviting node, which has to be running. A node that has the
+    /// space and the role needs nobody for the ticket.
     ///
     /// # Errors
-    /// The ticket is invalid, the space's mode isn't supported, or the disk fails.
+    /// The ticket is invalid, the space's mode isn't supported, or the disk fails. Or the inviting
+    /// node refuses or doesn't answer for 20 seconds, in which case nothing is joined.
     pub async fn join(&self, ticket: &str) -> Result<Space, OpenError> {
         let redeemed = self.people().redeem(ticket).await.map_err(PeopleError::into_open_error)?;
         let Some(ticket) = redeemed else {
-            return self.join_with(&Ticket::decode(ticket)?, false).await;
+            return Box::pin(self.join_by_ticket(&Ticket::decode(ticket)?)).await;
         };
         let space = self.join_with(&ticket, false).await?;
         space.receive_grant(ticket.issuer()).await;
         Ok(space)
+    }
+
+    /// Joins a space, and redeems the ticket's invite if this node lacks its role.
+    async fn join_by_ticket(&self, ticket: &Ticket) -> Result<Space, OpenError> {
+        let Some(role) = ticket.role() else { return self.join_with(ticket, false).await };
+        ticket.check_mesh(&self.driver.node.config().genesis)?;
+        let mut held = None;
+        if self.find(&ticket.genesis().space_id().to_string()).await.is_ok() {
+            let space = self.join_with(ticket, false).await?;
+            held = space.standing().await?.role;
+            if held >= Some(role) {
+                return Ok(space);
+            }
+        }
+        let is_granted = match self.people().redeem_ticket(ticket).await {
+            Err(error) if held.is_none() => return Err(error.into_open_error()),
+            // A reader stays one.
+            redeemed => redeemed.is_ok(),
+        };
+        let space = self.join_with(ticket, false).await?;
+        if is_granted {
+            space.receive_role(role).await;
+        }
+        Ok(space)
+    }
+
+    /// Whether somebody who had a space's ticket was shut out: the space has had a removal, or the
+    /// invite in this node's tickets was revoked. The creator remembers that after a deletion too.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn has_shut_out(&self, space: SpaceId) -> Result<bool, OpenError> {
+        self.people().has_shut_out(space).await.map_err(PeopleError::into_open_error)
     }
 
     /// Joins a space, optionally as the control space of a partitioned map.
@@ -223,7 +272,13 @@ impl Spaces {
     /// The node doesn't have the space, or the disk fails, in which case the space isn't deleted.
     pub async fn delete(&self, space: SpaceId) -> Result<(), OpenError> {
         self.maps.stop(&space).await;
-        Service::delete(self.driver.clone(), space).await
+        if let Ok(open) = self.get(&space.to_string()).await {
+            open.drop_ended_invites().await;
+        }
+        Service::delete(self.driver.clone(), space).await?;
+        // If this fails, they are still refused while the node lacks the space.
+        let _ = self.people().forget_invites(space).await;
+        Ok(())
     }
 
     /// Reopens a closed space.

@@ -13,7 +13,7 @@ use std::{
 };
 
 use aether_cdn::{Body, Edge, EdgeCache, Failure, Origin, Server};
-use aether_crdt::Spaces;
+use aether_crdt::{Mode, Spaces};
 use aether_mesh::{Node, Preset};
 use anyhow::Context as _;
 use axum::http::{Request, Response, request::Parts};
@@ -86,7 +86,7 @@ async fn main() -> anyhow::Result<()> {
         let spaces = Spaces::open(&node).await?;
         let space = match &ticket {
             Some(ticket) => spaces.join(ticket).await?,
-            None => spaces.create("pictures").await?,
+            None => spaces.create_as("pictures", Mode::Open).await?,
         };
         ticket = Some(space.ticket().await?.to_string());
         let (edge, guard) = Edge::open(&node, &space, EdgeCache::default()).await?;

@@ -14,7 +14,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use aether_crdt::{Counter, Map, Spaces};
+use aether_crdt::{Counter, Map, Mode, Spaces};
 use aether_mesh::{Multiaddr, Node, Preset};
 use axum::{
     Router,
@@ -79,7 +79,8 @@ async fn main() -> anyhow::Result<()> {
     let node = Node::builder(preset).mesh(&mesh).seeds(seed).data(data).spawn().await?;
     let spaces = Spaces::open(&node).await?;
     let space = match start {
-        Start::Create => spaces.create("site").await?,
+        // An open space, so that a further server joins by any server's ticket.
+        Start::Create => spaces.create_as("site", Mode::Open).await?,
         Start::Join { ticket } => spaces.join(&ticket).await?,
         Start::Open => spaces.get("site").await?,
     };

@@ -1,6 +1,7 @@
 //! A shared to-do list without a central server.
 //!
-//! One person creates the list and gives the printed ticket to the others:
+//! One person creates the list and gives the printed ticket to the others, who join while that
+//! person is online:
 //!
 //! ```text
 //! cargo run --bin todo -- --data ada create
@@ -13,7 +14,7 @@
 use std::path::PathBuf;
 
 use aether_crdt::{
-    Document, Spaces,
+    Document, Space, Spaces,
     proto::document::{edit::EditError, template::Template, typed::Text},
 };
 use aether_mesh::{Multiaddr, Node, Preset};
@@ -53,6 +54,14 @@ enum Start {
     Open,
 }
 
+/// Only the creator's ticket lets others in. A member's tells members where to find it.
+async fn print_ticket(space: &Space) -> anyhow::Result<()> {
+    let ticket = space.ticket().await?;
+    let who = if ticket.needs_grant() { "members" } else { "others" };
+    println!("{who}: todo join {ticket}");
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let Args { data, mesh, seed, local, start } = Args::parse();
@@ -68,7 +77,8 @@ async fn main() -> anyhow::Result<()> {
     // only one of the lists.
     let list = space.document_from("list", &Template::of(&List::default())?);
 
-    println!("{HELP}\nothers: todo join {}", space.ticket().await?);
+    println!("{HELP}");
+    print_ticket(&space).await?;
     let mut patches = list.patches().await?;
     let mut input = BufReader::new(tokio::io::stdin()).lines();
     show(&list).await?;
@@ -78,7 +88,7 @@ async fn main() -> anyhow::Result<()> {
                 None | Some("quit") => break,
                 Some("") => {}
                 Some("list") => show(&list).await?,
-                Some("ticket") => println!("others: todo join {}", space.ticket().await?),
+                Some("ticket") => print_ticket(&space).await?,
                 Some("undo") if !list.undo().await? => println!("nothing to undo"),
                 Some("redo") if !list.redo().await? => println!("nothing to redo"),
                 Some("undo" | "redo") => {}

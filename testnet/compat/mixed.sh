@@ -75,7 +75,8 @@ fetches() { on "$1" blob cat "$2" | cmp - numbers; }
 
 check_space() {
     local text=by
-    found space
+    # Only an open space takes joiners of every release by its ticket.
+    found space --access open
     for node in "${nodes[@]}"; do
         eventually on "$node" map put a-space ages "$node" 36
         all_print 36 map get a-space ages "$node"

@@ -52,6 +52,26 @@ test("one link brings each release, also through a follower, and no grant", asyn
   await untilServed(carol, "three");
 });
 
+test("a link gives the app's rights, and no fresh invite after an expulsion", async (t) => {
+  const [ada, bob] = await Promise.all([startNode(t), startNode(t)]);
+  await publish(ada, "a", ["space:s", "space:news"]);
+  await ada.aether("app", "grant", "a", "space:news", "--read-only");
+  await publish(ada, "a");
+  const link = await ada.aether("app", "link", "a");
+  await bob.aether("app", "open", link, "--accept");
+  await bob.aether("map", "put", "s", "m", "k", "1");
+  const roleIn = async (space) => (await bob.json("space", "show", space)).status.role;
+  assert.equal(await roleIn("news"), "reader");
+
+  await ada.aether("space", "expel", "s", (await bob.json("status")).peer);
+  await ada.aether("app", "revoke", "a", "space:s");
+  await ada.aether("space", "delete", "s", "--yes");
+  await publish(ada, "a");
+  await publish(ada, "a", ["space:next"]);
+  await bob.aether("app", "open", link, "--accept");
+  assert.equal(await roleIn("next"), null);
+});
+
 test("a node of another mesh is told both names", async (t) => {
   const inMesh = (name) => startNode(t, { flags: ["--mesh", name] });
   const [ada, bob] = await Promise.all([inMesh("hers"), inMesh("his")]);

@@ -14,6 +14,8 @@ const text = async (...request) => (await get(...request)).text();
 test("a ticket brings the files and the space, also after its publisher has gone", async (t) => {
   const [ada, bob] = await Promise.all([startNode(t), startNode(t)]);
   const files = { "index.html": "one", "a b/ä.js": "", ".env": "secret", "node_modules/x": "x" };
+  // An open space, since Carol joins while Ada is off.
+  await ada.aether("space", "create", "s", "--access", "open");
   const ticket = await publish(ada, "a", ["space:s"], files);
   await ada.aether("map", "put", "s", "m", "k", "1");
   await bob.aether("space", "create", "s");

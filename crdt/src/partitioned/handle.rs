@@ -90,7 +90,7 @@ impl<K, V> PartitionedMap<K, V> {
     /// # Errors
     /// The node has stopped.
     pub async fn ticket(&self) -> Result<Ticket, PartitionError> {
-        Ok(self.shared().control.ticket().await?)
+        Ok(self.shared().control.plain_ticket().await?)
     }
 
     /// Sets this handle's consistency level for reads. Defaults to quorum.

@@ -21,7 +21,7 @@ use super::{
     error::{PeopleError, Result},
     proto::{NodeKind, Secret},
 };
-use crate::replication::OpenError;
+use crate::replication::{OpenError, Ticket, TicketInvite};
 
 const CHECK: Domain = Domain::new("aether 2027-01 code v1");
 const SECRET: Domain = Domain::new("aether 2027-01 code secret v1");
@@ -91,6 +91,13 @@ impl Code {
             writer.bytes16(address.as_ref());
         }
         Ok((purpose.envelope().encode(&writer.finish()), hash_secret(&secret)))
+    }
+
+    /// Returns the invite that a ticket of this node's mesh carries.
+    pub(super) fn in_ticket(node: &Node, ticket: &Ticket) -> Option<Self> {
+        let TicketInvite { issuer, secret, .. } = ticket.invite()?;
+        let mesh = start_of(node.mesh().as_hash());
+        Some(Self { mesh, issuer, secret, person: None, addresses: ticket.seeds().to_vec() })
     }
 
     /// Parses a code that this node is to redeem.

@@ -46,6 +46,24 @@ pub enum PeopleError {
     /// The other node doesn't know the code.
     #[error("the code has expired, was revoked or has been used: ask for a new one")]
     Expired,
+    /// The standing invite that a ticket carries has ended.
+    #[error(
+        "the ticket admits nobody any more, because a member was removed or its invite was \
+         revoked: ask an admin for a link from `aether space invite`"
+    )]
+    TicketEnded,
+    /// The node that honours a ticket's invite can't be reached.
+    #[error(
+        "can't join: only the space's creator admits by this ticket, and its node {0} doesn't \
+         answer; try again while it is running and connected"
+    )]
+    CreatorAway(PeerId),
+    /// A reader was invited to an open space.
+    #[error(
+        "an open space has no readers, since everyone with its ticket writes: make a copy with \
+         `aether space copy SPACE NAME --access granted`, and invite to that"
+    )]
+    OpenSpace,
     /// The other node can't be reached.
     #[error("node {0} doesn't answer: try again while it is running and connected")]
     Unreachable(PeerId),

@@ -3,7 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `KEY.person` | a [`Profile`], and the ids of the spaces that were opened for it |
-//! | `invites` | for each: the hash of its secret (32), space (32), role (1), expiry (8), 0 if it is open, 1 if claimed or 2 if used, and by whom (32); an open one has the hash of the space's removals there, or zeros |
+//! | `invites` | for each: the hash of its secret (32), space (32), role (1), expiry (8), 0 if it is open, 1 if claimed or 2 if used, and by whom (32); an open one has the hash of the space's removals there, or zeros. A standing invite has 3, or 4 once it has ended, and zeros: earlier releases read both as used |
 //!
 //! A file starts with its version, 1, and ends with BLAKE3, context `aether 2027-01 people file
 //! v1`, of what is in between. It is replaced atomically.
@@ -25,6 +25,8 @@ use crate::log::proto::{id::SpaceId, space::Role, time::Wall};
 
 const CHECK: Domain = Domain::new("aether 2027-01 people file v1");
 const INVITES: &str = "invites";
+/// The state of a standing invite that hasn't ended.
+const STANDING: u8 = 3;
 
 /// A person whose device or keeper this node is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub(super) struct StoredInvite {
     /// The node that has presented it. That is stored before the grant, and `is_used` after it.
     pub(super) claimant: Option<PublicKey>,
     pub(super) is_used: bool,
+    /// Whether it admits any number of nodes. It has no claimant, and `is_used` once it has ended.
+    pub(super) is_standing: bool,
     /// The hash of the removals that this node knew when it made the invite. Earlier releases
     /// stored none, and a claim takes its place on the disk.
     pub(super) removals: Option<Hash>,
@@ -100,7 +104,9 @@ impl Folder {
             writer.array(hash.as_bytes()).array(invite.space.as_hash().as_bytes());
             writer.u8(invite.role.to_byte().expect("nobody is invited as an owner"));
             writer.u64(invite.expires.as_millis());
-            writer.u8(u8::from(invite.claimant.is_some()) + u8::from(invite.is_used));
+            let state =
+                if invite.is_standing { STANDING } else { invite.claimant.is_some().into() };
+            writer.u8(state + u8::from(invite.is_used));
             let claimant = invite.claimant.map(|key| *key.as_bytes());
             let removals = invite.removals.map(|hash| *hash.as_bytes());
             writer.array(&claimant.or(removals).unwrap_or_default());
@@ -140,7 +146,9 @@ fn read_invite(reader: &mut Reader<'_>) -> Option<(Hash, StoredInvite)> {
     let expires = Wall::from_millis(reader.u64().ok()?);
     let state = reader.u8().ok()?;
     let last = reader.array().ok()?;
-    let claimant = (state > 0).then(|| PublicKey::from_bytes(last));
+    let is_standing = state >= STANDING;
+    let is_used = if is_standing { state > STANDING } else { state > 1 };
+    let claimant = (state > 0 && !is_standing).then(|| PublicKey::from_bytes(last));
     let removals = (state == 0 && last != [0; 32]).then(|| Hash::from_bytes(last));
-    Some((hash, StoredInvite { space, role, expires, claimant, is_used: state > 1, removals }))
+    Some((hash, StoredInvite { space, role, expires, claimant, is_used, is_standing, removals }))
 }

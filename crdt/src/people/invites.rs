@@ -1,4 +1,5 @@
-//! Invites: codes that grant a role to the first node that presents them.
+//! Invites: codes that grant a role to the first node that presents them. A standing invite, which
+//! tickets carry, grants it to all.
 
 use std::{
     path::Path,
@@ -22,7 +23,12 @@ use super::{
     proto::{Card, NodeKind, Planner, Reply, Request, Secret},
 };
 use crate::{
-    log::proto::{access::Access, id::SpaceId, space::Role, time::Wall},
+    log::proto::{
+        access::{Access, MAX_OPERATIONS},
+        id::SpaceId,
+        space::{Mode, Role},
+        time::Wall,
+    },
     replication::{
         OpenError, Space, Ticket,
         proto::replica::{Amendment, Replica},
@@ -30,8 +36,11 @@ use crate::{
     },
 };
 
-/// Maximum number of a node's invites that haven't expired.
+/// Maximum number of a node's invites that haven't expired, besides one standing invite a space.
 const MAX_INVITES: usize = 4096;
+/// The changes of access at which a standing invite stops, so that whoever holds it can't use up
+/// the room for removals.
+const MAX_STANDING_OPERATIONS: usize = MAX_OPERATIONS / 4;
 
 /// An invite that this node has made, and that is neither used nor expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +54,9 @@ pub struct Invite {
     pub role: Role,
     /// When it expires, by this node's clock.
     pub expires: SystemTime,
+    /// Whether it is the invite that the space's [tickets](Space::ticket) carry. That admits any
+    /// number of nodes, and expires in the year 9999.
+    pub is_standing: bool,
 }
 
 impl Invite {
@@ -58,15 +70,19 @@ impl Invite {
 
     fn of(hash: &Hash, stored: &StoredInvite) -> Self {
         let expires = SystemTime::UNIX_EPOCH + Duration::from_millis(stored.expires.as_millis());
-        Self { id: id_of(hash), space: stored.space, role: stored.role, expires }
+        let StoredInvite { space, role, is_standing, .. } = *stored;
+        Self { id: id_of(hash), space, role, expires, is_standing }
     }
 }
 
 impl StoredInvite {
     /// Whether no removal has ended the invite. Asking who redeems it isn't enough, since a removed
     /// member can make new keys. But that is all there is to go by for an earlier release's invite.
-    fn holds(&self, access: &Access, redeemers: &[PublicKey]) -> bool {
+    pub(super) fn holds(&self, access: &Access, redeemers: &[PublicKey]) -> bool {
         match self.removals {
+            _ if self.is_standing => {
+                !self.is_used && !access.has_removals() && access.len() < MAX_STANDING_OPERATIONS
+            }
             Some(known) => known == access.hash_removals(),
             None => !redeemers.iter().any(|key| access.is_expelled(*key)),
         }
@@ -75,6 +91,14 @@ impl StoredInvite {
 
 fn id_of(hash: &Hash) -> String {
     hash.to_string()[..12].to_owned()
+}
+
+/// Ends an invite. That a standing one has ended is remembered.
+fn end(all: &mut Invites, hash: &Hash) {
+    match all.get_mut(hash) {
+        Some(invite) if invite.is_standing => invite.is_used = true,
+        _ => _ = all.remove(hash),
+    }
 }
 
 fn open_invites(all: &Invites) -> Vec<Invite> {
@@ -92,8 +116,12 @@ impl Space {
     /// the link. `lifetime` is cut to [`Invite::MAX_LIFETIME`].
     ///
     /// # Errors
-    /// This node may not grant the role by itself, or the disk fails.
+    /// This node may not grant the role by itself, a reader is invited to an open space, or the
+    /// disk fails.
     pub async fn invite(&self, role: Role, lifetime: Duration) -> Result<(String, Invite)> {
+        if role == Role::Reader && self.genesis().mode() == Mode::Open {
+            return Err(PeopleError::OpenSpace);
+        }
         let rank = self.standing().await?.role;
         if rank < Some(Role::Admin) || rank <= Some(role) {
             return Err(PeopleError::Role(role));
@@ -108,14 +136,16 @@ impl Space {
             expires,
             claimant: None,
             is_used: false,
+            is_standing: false,
             removals,
         };
         let add = move |all: &mut Invites| {
-            if all.len() >= MAX_INVITES {
-                all.retain(|_, invite| !invite.is_used);
+            let limit = MAX_INVITES + all.values().filter(|invite| invite.is_standing).count();
+            if all.len() >= limit {
+                all.retain(|_, invite| !invite.is_used || invite.is_standing);
             }
             all.insert(hash, invite);
-            if all.len() > MAX_INVITES { Err(PeopleError::TooMany("open invites")) } else { Ok(()) }
+            if all.len() > limit { Err(PeopleError::TooMany("open invites")) } else { Ok(()) }
         };
         self.node_people().update_invites(add).await?;
         Ok((link, Invite::of(&hash, &invite)))
@@ -136,37 +166,40 @@ impl Space {
         let id = id.trim().to_ascii_lowercase();
         let space = self.id();
         let revoke = move |all: &mut Invites| {
-            let before = all.len();
-            all.retain(|hash, invite| id_of(hash) != id || invite.space != space || invite.is_used);
-            if all.len() < before {
-                Ok(())
-            } else {
-                Err(PeopleError::NotFound(format!("an open invite with the id {id:?}")))
-            }
+            let open = all.iter().filter(|(_, invite)| invite.space == space && !invite.is_used);
+            let found = open.map(|(hash, _)| *hash).find(|hash| id_of(hash) == id);
+            let missing = || PeopleError::NotFound(format!("an open invite with the id {id:?}"));
+            end(all, &found.ok_or_else(missing)?);
+            Ok(())
         };
         self.node_people().update_invites(revoke).await
     }
 
     /// Forgets the open invites that a removal has ended, so that they are no longer listed.
-    pub(super) async fn drop_ended_invites(&self) {
+    pub(crate) async fn drop_ended_invites(&self) {
         let space = self.id();
         let people = self.node_people();
-        let open = |all: &Invites| -> Vec<(Hash, Hash)> {
+        let open = |all: &Invites| -> Vec<(Hash, StoredInvite)> {
             let open = all.iter().filter(|(_, one)| one.space == space && !one.is_used);
-            open.filter_map(|(hash, one)| Some((*hash, one.removals?))).collect()
+            open.map(|(hash, one)| (*hash, *one)).collect()
         };
         // They are read first, since a later invite may know of more removals.
         let mut ended = open(&people.state().invites);
         if ended.is_empty() {
             return;
         }
-        let Ok(now) = self.inspect(|replica| replica.access().hash_removals()).await else {
-            return;
-        };
-        ended.retain(|(_, then)| *then != now);
+        let read = self.inspect(|replica| {
+            let access = replica.access();
+            (access.hash_removals(), access.has_removals())
+        });
+        let Ok((now, has_removals)) = read.await else { return };
+        ended.retain(|(_, one)| match one.removals {
+            Some(then) => then != now,
+            None => one.is_standing && has_removals,
+        });
         if !ended.is_empty() {
             let forget = move |all: &mut Invites| {
-                ended.iter().for_each(|(hash, _)| _ = all.remove(hash));
+                ended.iter().for_each(|(hash, _)| end(all, hash));
                 Ok(())
             };
             // If this fails, they are refused all the same.
@@ -184,7 +217,12 @@ impl Space {
         })
     }
 
-    async fn admit(&self, node: PublicKey, card: Option<Card>, invite: StoredInvite) -> Result<()> {
+    pub(super) async fn admit(
+        &self,
+        node: PublicKey,
+        card: Option<Card>,
+        invite: StoredInvite,
+    ) -> Result<()> {
         let role = invite.role;
         let Some(mut card) = card.filter(|_| self.genesis().is_private()) else {
             let amended = self.amend(move |_, replica| {
@@ -232,6 +270,9 @@ impl People {
         secret: &Secret,
         card: Option<Card>,
     ) -> Result<String> {
+        if let Some(invite) = self.standing_invite_of(secret) {
+            return self.admit_by_ticket(node, invite).await;
+        }
         let hash = hash_secret(secret);
         let open = self.state().invites.get(&hash).copied().filter(|one| one.claimant.is_none());
         // A member that tries the link, such as the inviter's other device, doesn't use it up.
@@ -239,7 +280,7 @@ impl People {
             && let Some(space) = self.open_spaces().await?.remove(&invite.space)
             && space.role_of(&peer_id(&node)).await > Some(invite.role)
         {
-            return Ok(space.ticket().await?.to_string());
+            return Ok(space.plain_ticket().await?.to_string());
         }
         let claim = move |all: &mut Invites| {
             let invite = all.get_mut(&hash).ok_or(PeopleError::Expired)?;
@@ -261,6 +302,6 @@ impl People {
         if space.role_of(&peer_id(&node)).await < Some(invite.role) {
             return Err(PeopleError::Expired);
         }
-        Ok(space.ticket().await?.to_string())
+        Ok(space.plain_ticket().await?.to_string())
     }
 }

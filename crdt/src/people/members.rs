@@ -23,7 +23,7 @@ use crate::{
     log::proto::{
         entry::{Collection, Kind},
         map::{self, Action, Edit},
-        space::Role,
+        space::{Mode, Role},
     },
     replication::{
         ChangeAccessError, OpenError, Space, SpaceStore, WriteFailed,
@@ -84,18 +84,22 @@ impl Space {
     /// Removes a member. Its writes stay if this node has them, or if a remaining writer had them
     /// before it heard of the removal. All others are revoked, and nodes that have some put them in
     /// the [trash](Self::trash). A removal wins over a concurrent grant; a later grant readmits the
-    /// member. In an open space this only bans a key, and its holder may rejoin with another key.
+    /// member.
     ///
     /// Other nodes accept the member's writes until they receive the removal. This node's open
-    /// [invites](Self::invite) to the space end.
+    /// [invites](Self::invite) to the space end, and so does that of its tickets.
     ///
     /// In a private space, removing a person also removes their devices and keepers. The call first
     /// catches up with the other running members, for up to 20 seconds.
     ///
     /// # Errors
-    /// This node may not remove the member, there is no such member, or the disk fails.
+    /// The space is open, this node may not remove the member, there is no such member, or the disk
+    /// fails.
     pub async fn remove(&self, member: &PeerId) -> Result<(), ChangeAccessError> {
         let member = identity::public_key(member).ok_or(ChangeAccessError::Key)?;
+        if self.genesis().mode() == Mode::Open {
+            return Err(ChangeAccessError::OpenSpace);
+        }
         if self.genesis().is_private() {
             Box::pin(self.expel_member(member)).await?;
         } else {

@@ -66,12 +66,8 @@ impl Space {
         &self.opened.genesis
     }
 
-    /// Returns a ticket for joining the space, with this node's addresses. Share it only with those
-    /// who may read and write the whole space.
-    ///
-    /// # Errors
-    /// The node has stopped.
-    pub async fn ticket(&self) -> Result<Ticket, OpenError> {
+    /// Returns a ticket with this node's addresses, which gives no role.
+    pub(crate) async fn plain_ticket(&self) -> Result<Ticket, OpenError> {
         let addresses = self.driver.node.ticket_addresses().await.map_err(|_| OpenError::Closed)?;
         let ticket = Ticket::new(self.opened.genesis.clone(), addresses);
         Ok(ticket.of_mesh(&self.driver.node.config().genesis))
@@ -311,4 +307,10 @@ pub enum ChangeAccessError {
     /// A keeper was named for a space that isn't encrypted.
     #[error("only a private space has keepers: make the node a reader, or copy the space")]
     NotPrivate,
+    /// The space is open, so a removed member would read on, and could write under another key.
+    #[error(
+        "can't expel from an open space, which everyone with its ticket reads and writes: make a \
+         copy with `aether space copy SPACE NAME --access granted`, and invite the others to that"
+    )]
+    OpenSpace,
 }

@@ -3,16 +3,17 @@
 use std::fmt;
 
 use aether_core::{
-    Domain,
+    Domain, PublicKey,
     envelope::{Checksum, Envelope, EnvelopeError},
     wire::{Reader, Writer},
 };
 use aether_mesh::{Multiaddr, PeerId, access};
 use data_encoding::HEXLOWER;
 
-use crate::log::proto::space::Genesis;
+use crate::log::proto::space::{Genesis, Role};
 
 const CHECK: Domain = Domain::new("aether 2026-11 space ticket v1");
+const READERS: Domain = Domain::new("aether 2027-01 space ticket for readers v1");
 const PREFIX: &str = "space-";
 const ENVELOPE: Envelope = Envelope::new(PREFIX, Checksum::OfBytes(CHECK, 4));
 /// Maximum number of seeds in a ticket.
@@ -23,7 +24,8 @@ const MAX_MESH_NAME: usize = 24;
 
 /// An invitation to a space: its genesis, and the addresses of a node that has it.
 ///
-/// Anyone with the ticket of an open space may read and write it, so share it with nobody else.
+/// Anyone with the ticket of an open space may read and write it, and a ticket with an invite gives
+/// its holders a [role](Self::role). So share it with nobody else.
 ///
 /// As text: `space-`, then base32 (RFC 4648, section 6, lower case, without padding) of
 ///
@@ -35,19 +37,85 @@ const MAX_MESH_NAME: usize = 24;
 /// | 2 + n each | length of a multiaddr, and the multiaddr as text |
 /// | 8 | the first bytes of the id of the mesh in which it was made |
 /// | 1 + n | length of that mesh's name, truncated to 24 bytes, and the name |
+/// | 1 + 32 + 16 | if it carries an invite: the role, the inviting node's key, and the secret |
 /// | 4 | the first bytes of BLAKE3, context `aether 2026-11 space ticket v1`, of all before |
 ///
-/// Earlier releases stop decoding after the seeds, and ignore the remaining fields.
+/// Earlier releases ignore the fields at the end that they don't know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     genesis: Genesis,
     seeds: Vec<Multiaddr>,
     mesh: Option<TicketMesh>,
+    invite: Option<TicketInvite>,
+}
+
+/// The standing invite that a ticket carries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TicketInvite {
+    pub(crate) role: Role,
+    pub(crate) issuer: PublicKey,
+    pub(crate) secret: [u8; 16],
+}
+
+impl TicketInvite {
+    /// Returns the secret for readers that belongs to one for writers, and doesn't reveal it.
+    pub(crate) fn readers_secret(secret: &[u8; 16]) -> [u8; 16] {
+        *READERS.hash(secret).as_bytes().first_chunk().expect("a hash has 32 bytes")
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        let role = Role::from_byte(reader.u8().ok()?)?;
+        let issuer = PublicKey::from_bytes(reader.array().ok()?);
+        issuer.check().ok()?;
+        Some(Self { role, issuer, secret: reader.array().ok()? })
+    }
+}
+
+impl fmt::Debug for TicketInvite {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "TicketInvite({}, {})", self.role, self.issuer)
+    }
 }
 
 impl Ticket {
     pub(crate) fn new(genesis: Genesis, seeds: impl IntoIterator<Item = Multiaddr>) -> Self {
-        Self { genesis, seeds: seeds.into_iter().take(MAX_SEEDS).collect(), mesh: None }
+        let seeds = seeds.into_iter().take(MAX_SEEDS).collect();
+        Self { genesis, seeds, mesh: None, invite: None }
+    }
+
+    /// Adds an invite to a ticket that names its mesh.
+    pub(crate) fn with_invite(self, invite: TicketInvite) -> Self {
+        Self { invite: Some(invite), ..self }
+    }
+
+    pub(crate) const fn invite(&self) -> Option<TicketInvite> {
+        self.invite
+    }
+
+    /// Returns the role that the ticket's invite gives, if it carries one.
+    pub fn role(&self) -> Option<Role> {
+        self.invite.map(|invite| invite.role)
+    }
+
+    /// Whether its holders read nothing until they get a role in another way.
+    pub const fn needs_grant(&self) -> bool {
+        self.invite.is_none() && self.genesis.mode().restricts_reading()
+    }
+
+    /// Returns a ticket whose invite, if it carries one, gives only the reader role.
+    #[must_use]
+    pub fn for_readers(mut self) -> Self {
+        if let Some(invite) = self.invite.as_mut().filter(|invite| invite.role > Role::Reader) {
+            invite.role = Role::Reader;
+            invite.secret = TicketInvite::readers_secret(&invite.secret);
+        }
+        self
+    }
+
+    /// Returns a ticket that gives no role.
+    #[must_use]
+    pub fn without_invite(self) -> Self {
+        Self { invite: None, ..self }
     }
 
     /// Adds the addresses of further nodes that have the space, so that the ticket outlives the
@@ -121,7 +189,9 @@ fn read(reader: &mut Reader<'_>) -> Option<Ticket> {
         let text = std::str::from_utf8(reader.bytes16(1024).ok()?).ok()?;
         seeds.push(text.parse().ok()?);
     }
-    Some(Ticket { genesis, seeds, mesh: TicketMesh::read(reader) })
+    let mesh = TicketMesh::read(reader);
+    let invite = mesh.and_then(|_| TicketInvite::read(reader));
+    Some(Ticket { genesis, seeds, mesh, invite })
 }
 
 /// The mesh in which a ticket was made: prefixes of its id and name, enough to identify it.
@@ -150,7 +220,7 @@ impl TicketMesh {
 
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let (id, len) = (reader.array().ok()?, reader.u8().ok()?);
-        let name = reader.rest().get(..usize::from(len))?;
+        let name = reader.slice(usize::from(len)).ok()?;
         Some(Self::new(id, std::str::from_utf8(name).ok()?))
     }
 
@@ -185,6 +255,10 @@ impl fmt::Display for Ticket {
         seeds.iter().for_each(|seed| field(&mut writer, seed.as_bytes()));
         if let Some(mesh) = &self.mesh {
             writer.array(&mesh.id).u8(mesh.len).slice(mesh.name().as_bytes());
+            if let Some(TicketInvite { role, issuer, secret }) = &self.invite {
+                writer.u8(role.to_byte().expect("nobody is invited as an owner"));
+                writer.array(issuer.as_bytes()).array(secret);
+            }
         }
         f.write_str(&ENVELOPE.encode(&writer.finish()))
     }

@@ -27,7 +27,7 @@ const BATCH_BYTES: usize = 256 << 10;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CopySpaceError {
-    /// This node never had a role, lacks keys, or has only its share of a partitioned map.
+    /// This node has received nothing, lacks keys, or has only its share of a partitioned map.
     #[error("this node can't read all of the space: copy it on a member that can")]
     Incomplete,
     /// A space can't be opened or created.
@@ -51,11 +51,12 @@ impl Spaces {
         name: &str,
         mode: Mode,
     ) -> Result<Space, CopySpaceError> {
-        // A node that was expelled may still copy what it has.
+        // A node that was expelled may still copy what it has, and so may one that has imported it.
         let me = self.driver.node.secret_key().public();
         let reads_all = from.visit(move |replica, _| {
             let had_role = replica.own_role().or(replica.access().highest_grant(me)).is_some();
-            had_role && replica.book().locked() == 0
+            let has_imported = !replica.genesis().is_private() && !replica.access().is_empty();
+            (had_role || has_imported) && replica.book().locked() == 0
         });
         if reads_all.await != Some(true) || from.is_partitioned() {
             return Err(CopySpaceError::Incomplete);

@@ -7,7 +7,7 @@ use std::{
 };
 
 use aether_crdt::{
-    ImportError, Imported, Space, Spaces,
+    ImportError, Imported, Mode, Space, Spaces,
     proto::archive::{ArchiveError, Contents},
 };
 use aether_mesh::{Node, Preset};
@@ -38,7 +38,7 @@ fn file(folder: &tempfile::TempDir, name: &str) -> PathBuf {
 
 /// A space with every kind of data, in more entries than fit into one import batch.
 async fn filled(spaces: &Spaces) -> Space {
-    let space = spaces.create("guests").await.unwrap();
+    let space = spaces.create_as("guests", Mode::Open).await.unwrap();
     let ages = space.map::<u32, u32>("ages");
     for n in 0..150 {
         ages.put(&(n % 40), &n).await.unwrap();
@@ -95,7 +95,7 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     let author = Node::builder(Preset::Local).mesh("restored").data(&old).seeds(seeds.clone());
     let author = author.spawn().await.unwrap();
     let key = author.secret_key().clone();
-    let space = Spaces::open(&author).await.unwrap().create("guests").await.unwrap();
+    let space = Spaces::open(&author).await.unwrap().create_as("guests", Mode::Open).await.unwrap();
     let ages = space.map::<String, u32>("ages");
     ages.put(&"ada".to_owned(), &36).await.unwrap();
     export(&space, &path).await;

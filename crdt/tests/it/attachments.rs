@@ -177,7 +177,7 @@ async fn only_a_node_that_may_read_is_answered() {
 async fn a_foreign_id_or_a_false_size_yields_nothing() {
     let device = Device::new("files false").await;
     let secret = device.spaces.create_as("secret", Mode::Granted).await.unwrap();
-    let open = device.spaces.create("open").await.unwrap();
+    let open = device.spaces.create_as("open", Mode::Open).await.unwrap();
     let foreign = secret.attachments().put("passport", JPEG, vec![1; 9]).await.unwrap();
     let files = open.attachments().look_for(Duration::ZERO);
     let own = files.put("own", JPEG, vec![2; 9]).await.unwrap();

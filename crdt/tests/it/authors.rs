@@ -1,7 +1,8 @@
 //! The authors of edits, and the lasting lanes in which guests write.
 
 use aether_crdt::{
-    Document, LaneError, LastingLane, Space, document::ObjId, proto::document::change::detached,
+    Document, LaneError, LastingLane, Mode, Space, document::ObjId,
+    proto::document::change::detached,
 };
 use automerge::{AutoCommit, ROOT, transaction::Transactable as _};
 
@@ -29,7 +30,7 @@ async fn guests(document: &Document) -> Vec<String> {
 async fn a_lasting_lane_outlives_its_feed_and_is_one_users() {
     let (node, spaces) = device("lasting host").await;
     let (_friend, friend) = device("lasting friend").await;
-    let space = spaces.create("notes").await.unwrap();
+    let space = spaces.create_as("notes", Mode::Open).await.unwrap();
     let document = space.document("note");
     let (lane, pass) = space.lease_lasting_lane("tab", Some("Ben")).await.unwrap();
     let mut tab = page(&space, &document, &lane);
@@ -85,7 +86,7 @@ async fn a_guests_edit_shares_no_change_with_the_nodes() {
 async fn a_value_keeps_its_author_through_a_compaction_and_not_through_an_overwrite() {
     let (owner_node, owner) = device("bylines owner").await;
     let (host_node, host) = device("bylines host").await;
-    let at_owner = owner.create("notes").await.unwrap();
+    let at_owner = owner.create_as("notes", Mode::Open).await.unwrap();
     let at_host = send(&at_owner, &host).await;
     let map = at_host.map::<u8, String>("posts");
     let batch = |key| {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use aether_crdt::{
-    CompactError, Document, DocumentError, Space, Spaces, TrashKind,
+    CompactError, Document, DocumentError, Mode, Space, Spaces, TrashKind,
     proto::{
         document::{content::ObjId, template::Template},
         id::Position,
@@ -119,7 +119,7 @@ async fn a_renewed_document_keeps_its_name_and_the_edits_of_a_node_that_was_away
     let first = node("renewing", None).await;
     let second = node("away", None).await;
     let one = Spaces::open(&first).await.unwrap();
-    let space = one.create("office").await.unwrap();
+    let space = one.create_as("office", Mode::Open).await.unwrap();
     let earlier = notes(&space, "notes");
     append(&earlier, "one").await;
     append(&earlier, " two").await;
@@ -174,7 +174,7 @@ async fn two_renewals_at_once_do_not_double_the_content() {
     let first = node("renewing twice", None).await;
     let second = node("apart", None).await;
     let one = Spaces::open(&first).await.unwrap();
-    let space = one.create("office").await.unwrap();
+    let space = one.create_as("office", Mode::Open).await.unwrap();
     append(&notes(&space, "notes"), "once").await;
     let content = notes(&space, "notes").content().await.unwrap();
     let apart = carry(&space, &Spaces::open(&second).await.unwrap()).await;

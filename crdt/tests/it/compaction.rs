@@ -3,7 +3,7 @@
 use std::{fs, io::Read as _, path::Path};
 
 use aether_crdt::{
-    Changed, CompactError, Compacted, Space, Spaces, Watch,
+    Changed, CompactError, Compacted, Mode, Space, Spaces, Watch,
     proto::{document::content::ObjId, id::Position},
 };
 use tempfile::tempdir;
@@ -17,7 +17,7 @@ async fn what_was_overwritten_goes_from_all_nodes_and_nobody_sees_a_difference()
     let first = node_on_disk("compacting", &data).await;
     let second = node("compacting", Some(&first)).await;
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create("office").await.unwrap();
+    let space = one.create_as("office", Mode::Open).await.unwrap();
     let ticket = space.ticket().await.unwrap().to_string();
     let joined = other.join(&ticket).await.unwrap();
     for round in 0..10_u32 {

@@ -116,7 +116,7 @@ async fn edits_from_before_and_after_the_rollback_of_a_disk_all_stay() {
         let spaces = Spaces::open(&node).await.unwrap();
         let is_first = !copy.exists();
         if is_first {
-            spaces.create("office").await.unwrap();
+            spaces.create_as("office", Mode::Open).await.unwrap();
         }
         let space = spaces.get("office").await.unwrap();
         let document = notes(&space);

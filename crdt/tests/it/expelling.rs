@@ -3,7 +3,7 @@
 
 use std::fs::File;
 
-use aether_crdt::{Document, Space, Spaces, document::ObjId};
+use aether_crdt::{Document, Role, Space, Spaces, document::ObjId};
 use aether_mesh::Node;
 use automerge::{AutoCommit, ROOT, transaction::Transactable as _};
 
@@ -35,8 +35,11 @@ async fn edits_drafts_and_lanes_survive_the_removal_of_their_base() {
     const NAMES: [&str; 4] = ["closed", "open", "draft", "lane"];
     let (_laptop, laptop) = device("expelling laptop").await;
     let (lost, phone) = device("expelling phone").await;
-    let (_friend, friend) = device("expelling friend").await;
+    let (helper, friend) = device("expelling friend").await;
     let at_laptop = laptop.create("notes").await.unwrap();
+    for writer in [&lost, &helper] {
+        at_laptop.grant(&writer.id(), Role::Writer).await.unwrap();
+    }
     let at_phone = send(&at_laptop, &phone).await;
     let on_phone = NAMES.map(|name| at_phone.document(name));
     for document in &on_phone {

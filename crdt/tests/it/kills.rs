@@ -96,7 +96,7 @@ async fn acknowledged_writes_arrive_in_one_feed() {
     let (_phone, own) = join(&data, &ticket).await;
     assert_eq!(own.lease_lane("page").await.unwrap(), lane);
     let status = own.status().await.unwrap();
-    assert_eq!((status.feeds, status.forked), (1, 0));
+    assert_eq!((status.feeds, status.forked), (2, 0), "the owner's feed, and the phone's");
     until("the server has all", async || space.status().await.unwrap().digest == status.digest)
         .await;
     let documents: Vec<_> = (0..=kills / 100).map(|n| space.document(&n.to_string())).collect();

@@ -1,7 +1,7 @@
 //! Editors with their own Automerge, writing in leased lanes.
 
 use aether_crdt::{
-    Document, Lane, LaneError, Spaces,
+    Document, Lane, LaneError, Mode, Spaces,
     document::{Kind, ObjId, Template},
 };
 use automerge::{AutoCommit, ROOT, transaction::Transactable as _};
@@ -90,8 +90,11 @@ async fn slots_that_run_low_are_warned_of_and_freed_by_a_restart() {
     for (feeds, count) in [(1, 100), (2, 0)] {
         let node = node_on_disk("lanes", &data).await;
         let spaces = Spaces::open(&node).await.unwrap();
-        let space =
-            if feeds == 1 { spaces.create("office").await } else { spaces.get("office").await };
+        let space = if feeds == 1 {
+            spaces.create_as("office", Mode::Open).await
+        } else {
+            spaces.get("office").await
+        };
         let space = space.unwrap();
         let document = space.document("notes");
         let mut drafts = Vec::new();

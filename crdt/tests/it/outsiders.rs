@@ -110,6 +110,15 @@ async fn a_friend_gets_all_of_a_space_of_any_mode() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_friend_writes_at_once_by_the_creators_ticket() {
+    let ada = Machine::new().await;
+    let ben = Machine::new().await;
+    let ours = ada.spaces.create("trip").await.unwrap();
+    write(&ben.join(&ours).await, "from Ben").await;
+    read(&ours, "from Ben").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn friends_go_on_without_the_inviter_and_after_each_has_moved() {
     let ada = Machine::new().await;
     let mut ben = Machine::new().await;

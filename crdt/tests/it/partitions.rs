@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
-use aether_crdt::{Level, PartitionError, PartitionStatus, PartitionedMap, Partitioning, Spaces};
+use aether_crdt::{
+    Level, Mode, PartitionError, PartitionStatus, PartitionedMap, Partitioning, Spaces,
+};
 use aether_mesh::{Node, Preset};
 
 use crate::spaces::{node, node_on_disk, until};
@@ -277,7 +279,7 @@ async fn what_can_t_be_is_said_plainly() {
     assert!(matches!(nobody, PartitionError::NoMembers), "{nobody:?}");
     assert!(matches!(hasty.get(&key(1)).await, Err(PartitionError::NoMembers)));
     // A space that isn't a partitioned map.
-    spaces.create("guests").await.unwrap();
+    spaces.create_as("guests", Mode::Open).await.unwrap();
     let other = spaces.partitioned::<String, u32>("guests").await.unwrap_err();
     assert!(matches!(other, PartitionError::NotPartitioned { .. }), "{other:?}");
     let guests = spaces.get("guests").await.unwrap().ticket().await.unwrap().to_string();

@@ -141,7 +141,7 @@ async fn who_is_suspended_is_gone_and_comes_back() {
 }
 
 #[tokio::test]
-async fn who_may_not_read_is_not_seen() {
+async fn who_may_not_read_is_not_seen_and_sees_nobody() {
     let first = node("guests", None).await;
     let second = node("guests", Some(&first)).await;
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
@@ -158,7 +158,9 @@ async fn who_may_not_read_is_not_seen() {
         sees(&ada, &second).await.is_some()
     })
     .await;
+    until("a reader sees", async || sees(&bob, &first).await.is_some()).await;
     space.remove(&second.id()).await.unwrap();
+    until("who was removed sees nobody", async || sees(&bob, &first).await.is_none()).await;
     until("who was removed is not", async || {
         bob.set(&here("still here")).await.unwrap();
         bob.set(&here("bob")).await.unwrap();

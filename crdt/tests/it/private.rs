@@ -2,6 +2,7 @@
 
 mod invites;
 mod people;
+mod tickets;
 mod trash;
 
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aether_crdt::{
-    DocumentError, LookupError, OpenError, Space, Spaces, WriteError, WriteFailed,
+    DocumentError, LookupError, Mode, OpenError, Space, Spaces, WriteError, WriteFailed,
     proto::document::content::ObjId,
 };
 use aether_mesh::{Node, Preset};
@@ -26,7 +26,7 @@ async fn a_space_that_was_closed_stays_closed_until_it_is_opened_again() {
     let start = Node::builder(Preset::Local).mesh("closed").data(&data);
     let node = start.spawn().await.unwrap();
     let spaces = Spaces::open(&node).await.unwrap();
-    let space = spaces.create("guests").await.unwrap();
+    let space = spaces.create_as("guests", Mode::Open).await.unwrap();
     let other = spaces.create("others").await.unwrap();
     ages(&space).put(&text("ada"), &36).await.unwrap();
     spaces.close(space.id()).await.unwrap();
@@ -134,7 +134,7 @@ async fn a_space_that_was_deleted_is_fetched_anew_from_those_who_have_it() {
     let bob = node("gone", Some(&alice)).await;
     let at_alice = Spaces::open(&alice).await.unwrap();
     let at_bob = Spaces::open(&bob).await.unwrap();
-    let one = at_alice.create("guests").await.unwrap();
+    let one = at_alice.create_as("guests", Mode::Open).await.unwrap();
     let ticket = one.ticket().await.unwrap().to_string();
     let other = at_bob.join(&ticket).await.unwrap();
     ages(&one).put(&text("ada"), &36).await.unwrap();

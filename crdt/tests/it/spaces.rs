@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aether_crdt::{Changed, Space, Spaces};
+use aether_crdt::{Changed, Mode, Space, Spaces};
 use aether_mesh::{Node, Preset};
 pub(crate) use aether_wait::until;
 
@@ -36,7 +36,7 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
     let id = {
         let node = Node::builder(Preset::Local).mesh("restart").data(&data).spawn().await.unwrap();
         let spaces = Spaces::open(&node).await.unwrap();
-        let space = spaces.create("guests").await.unwrap();
+        let space = spaces.create_as("guests", Mode::Open).await.unwrap();
         let ages = space.map::<String, u32>("ages");
         ages.put(&text("ada"), &36).await.unwrap();
         ages.put(&text("ada"), &37).await.unwrap();
@@ -86,7 +86,7 @@ async fn a_copy_of_a_folder_begins_a_new_feed() {
     let folder = tempfile::tempdir().unwrap();
     let (data, copy) = (folder.path().join("data"), folder.path().join("copy"));
     let node = Node::builder(Preset::Local).mesh("backup").data(&data).spawn().await.unwrap();
-    let space = Spaces::open(&node).await.unwrap().create("guests").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create_as("guests", Mode::Open).await.unwrap();
     space.register::<u32>("answer").set(&41).await.unwrap();
     node.shutdown().await;
     drop((space, node));
@@ -117,7 +117,7 @@ async fn after_an_end_that_was_not_orderly_a_new_feed_begins() {
         Node::builder(Preset::Local).mesh("copy").data(data).spawn().await.unwrap()
     };
     let node = start(&data).await;
-    let space = Spaces::open(&node).await.unwrap().create("guests").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create_as("guests", Mode::Open).await.unwrap();
     let ages = space.map::<String, u32>("ages");
     ages.put(&text("ada"), &36).await.unwrap();
     // Simulate a crash by copying the folder while the node runs.
@@ -148,7 +148,7 @@ pub(crate) fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
 async fn two_nodes_that_both_write_end_with_the_same() {
     let alice = node("two", None).await;
     let at_alice = Spaces::open(&alice).await.unwrap();
-    let one = at_alice.create("guests").await.unwrap();
+    let one = at_alice.create_as("guests", Mode::Open).await.unwrap();
     one.map::<String, u32>("ages").put(&text("ada"), &36).await.unwrap();
     let ticket = one.ticket().await.unwrap().to_string();
     at_alice.close(one.id()).await.unwrap();
@@ -187,7 +187,7 @@ async fn a_space_that_is_reopened_while_a_peer_joins_syncs() {
     let at_bob = Spaces::open(&bob).await.unwrap();
     // The first round races the start of the link, and the others find it up.
     for name in ["first", "second", "third"] {
-        let one = at_alice.create(name).await.unwrap();
+        let one = at_alice.create_as(name, Mode::Open).await.unwrap();
         one.map::<String, u32>("ages").put(&text("ada"), &36).await.unwrap();
         let ticket = one.ticket().await.unwrap().to_string();
         let (closed, other) = tokio::join!(at_alice.close(one.id()), at_bob.join(&ticket));

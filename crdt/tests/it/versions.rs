@@ -3,7 +3,7 @@
 use std::{io::Seek as _, time::Duration};
 
 use aether_crdt::{
-    ChangeError, ContentsEvent, ContentsWatch, Document, DocumentError, Space, Spaces,
+    ChangeError, ContentsEvent, ContentsWatch, Document, DocumentError, Role, Space, Spaces,
     document::{Edit, Hydrate, Kind, ObjId, Reconcile, Template, Text},
 };
 use aether_mesh::Node;
@@ -232,12 +232,17 @@ async fn a_removal_hides_nothing_that_others_wrote() {
     let mut owner = Device::new().await;
     owner.space = owner.spaces.create("owned").await.unwrap();
     owner.tag("first").await;
-    let thief = owner.pair().await;
+    let mut thief = Device::new().await;
+    let mut friend = Device::new().await;
+    for writer in [&thief, &friend] {
+        owner.space.grant(&writer.node.id(), Role::Writer).await.unwrap();
+    }
+    thief.space = thief.pull(&owner).await;
     thief.space.map::<u32, u32>("known").put(&1, &1).await.unwrap();
     owner.pull(&thief).await;
     thief.diary().delete().await.unwrap();
     thief.space.map::<u32, u32>("shared").put(&1, &1).await.unwrap();
-    let friend = thief.pair().await;
+    friend.space = friend.pull(&thief).await;
     friend.tag("second").await;
     friend.space.map::<u32, u32>("shared").put(&2, &2).await.unwrap();
     owner.space.remove(&thief.node.id()).await.unwrap();

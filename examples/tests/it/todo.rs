@@ -12,7 +12,7 @@ fn at(data: &Path, start: &[&str]) -> Person {
 }
 
 fn ticket(person: &Person) -> String {
-    let line = person.sees(|line| line.starts_with("others: todo join "));
+    let line = person.sees(|line| line.contains(": todo join "));
     line.rsplit(' ').next().unwrap().to_owned()
 }
 
@@ -48,6 +48,9 @@ fn a_list_is_edited_apart_and_together() {
 
     let mut ada = at(&ada_has, &["create"]);
     let invitation = ticket(&ada);
+    let bob = at(&bob_has, &["join", &invitation]);
+    assert!(list(&bob).is_empty());
+    bob.leaves();
     does(&mut ada, "add milk", &["[ ] milk"]);
     does(&mut ada, "add bread", &["[ ] milk", "[ ] bread"]);
     ada.says("move 2 1");

@@ -263,6 +263,10 @@ impl Devices {
     }
 
     fn expel(&mut self, expeller: usize) -> Result<()> {
+        if self.plan.access == "open" && self.is_current(expeller) {
+            // Only an earlier release expels from an open space.
+            return Ok(());
+        }
         self.note_shown(expeller)?;
         self.must(expeller, &format!("space expel {NAME} {}", self.machines[PHONE].peer))?;
         let upholders = (0..self.plan.devices).filter(|one| *one == expeller || self.upholds(*one));

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use aether_crdt::{OpenError, Space, Spaces, Ticket};
+use aether_crdt::{Mode, OpenError, Space, Spaces, Ticket};
 use aether_mesh::Node;
 use futures::future::BoxFuture;
 use tokio::time::timeout;
@@ -65,7 +65,7 @@ impl Embed {
         }
         match spaces.find(&self.name).await {
             Ok(found) => spaces.open_again(found).await,
-            Err(OpenError::NotFound { .. }) => spaces.create(&self.name).await,
+            Err(OpenError::NotFound { .. }) => spaces.create_as(&self.name, Mode::Open).await,
             Err(error) => Err(error),
         }
     }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use aether_crdt::{OpenError, Space, Spaces};
+use aether_crdt::{Mode, OpenError, Space, Spaces};
 use aether_mesh::Node;
 use aether_task::JoinSet;
 use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
@@ -260,7 +260,9 @@ impl Opener {
         };
         match found {
             Ok(found) => self.spaces.open_again(found).await,
-            Err(OpenError::NotFound { .. }) if may_create => self.spaces.create(name).await,
+            Err(OpenError::NotFound { .. }) if may_create => {
+                self.spaces.create_as(name, Mode::Open).await
+            }
             Err(error) => Err(error),
         }
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use aether_cdn::{Body, Edge, EdgeCache, EdgeGuard, Options, Purge, Scope, Source};
-use aether_crdt::Spaces;
+use aether_crdt::{Mode, Spaces};
 use aether_mesh::{Call, Node, Preset, Service};
 use aether_store::{Batch, Durability};
 use ciborium::Value;
@@ -39,7 +39,7 @@ impl TestEdge {
         let spaces = Spaces::open(&node).await.unwrap();
         let space = match ticket {
             Some(ticket) => spaces.join(ticket).await.unwrap(),
-            None => spaces.create("site").await.unwrap(),
+            None => spaces.create_as("site", Mode::Open).await.unwrap(),
         };
         let cache = EdgeCache::default();
         let (edge, serving) = Edge::open(&node, &space, cache).await.unwrap();
@@ -87,7 +87,7 @@ async fn open(mesh: &str, data: &Path) -> TestEdge {
     let spaces = Spaces::open(&node).await.unwrap();
     let space = match spaces.find("site").await {
         Ok(found) => spaces.open_again(found).await.unwrap(),
-        Err(_) => spaces.create("site").await.unwrap(),
+        Err(_) => spaces.create_as("site", Mode::Open).await.unwrap(),
     };
     let cache = EdgeCache::on(&node, Options::default()).unwrap();
     let (edge, _guard) = Edge::open(&node, &space, cache).await.unwrap();
@@ -393,7 +393,7 @@ async fn what_another_release_says_does_no_harm() {
     let web = Web::new(page).await;
     let node = Node::builder(Preset::Local).mesh("cdn releases").spawn().await.unwrap();
     let spaces = Spaces::open(&node).await.unwrap();
-    let space = spaces.create("site").await.unwrap();
+    let space = spaces.create_as("site", Mode::Open).await.unwrap();
     let notes = space.map::<String, String>("site");
     notes.put(&"source".to_owned(), &"from the moon".to_owned()).await.unwrap();
     let (edge, _guard) = Edge::open(&node, &space, EdgeCache::default()).await.unwrap();
@@ -411,7 +411,7 @@ async fn a_soft_purge_does_not_hide_a_hard_one_from_an_offline_edge() {
     let spawn = async || Node::builder(Preset::Local).mesh("cdn offline").spawn().await.unwrap();
     let first = spawn().await;
     let first_spaces = Spaces::open(&first).await.unwrap();
-    let site = first_spaces.create("site").await.unwrap();
+    let site = first_spaces.create_as("site", Mode::Open).await.unwrap();
     let ticket = site.ticket().await.unwrap().to_string();
     let (online, _guard) = Edge::open(&first, &site, EdgeCache::default()).await.unwrap();
     online.set_source(Source::server(&web.address())).await.unwrap();

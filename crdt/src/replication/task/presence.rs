@@ -79,7 +79,13 @@ impl Driver {
         if !listening.listeners.peers().eq(peers()) {
             let peers: BTreeMap<_, _> =
                 peers().map(|peer| (peer, !is_private && self.is_old_peer(&peer))).collect();
-            self.update_presence(space, |listeners| listeners.set_peers(peers));
+            // Those who have lost their role would go on showing this node's last state.
+            let known = |peer: &PublicKey| listening.listeners.peers().any(|other| other == *peer);
+            let shut_out = open.replica.peers().filter(|peer| !may_listen(peer)).filter(known);
+            let farewells: Frames = shut_out.map(|peer| (peer, Vec::new())).collect();
+            self.update_presence(space, |listeners| {
+                [farewells, listeners.set_peers(peers)].concat()
+            });
         } else if has_new_entries {
             self.update_presence(space, |_| Frames::new());
         }

@@ -49,7 +49,7 @@ const EXPELLED: &str = "this node was expelled from the space: it can't write, a
                         no writer had received are void; ask an admin to grant it a role \
                         again, or close or delete the space on this node";
 const NO_ROLE: &str = "this node has no role in the space, so it receives nothing: ask an admin to \
-                       grant it one";
+                       grant it one, or for a link from `aether space invite`";
 
 const KEEPER: &str = "this node is a keeper: it stores the space, and only members can read it";
 const LOCKED: &str = "can't be read yet, because their keys haven't arrived: let a writer that \

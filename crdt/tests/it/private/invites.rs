@@ -2,7 +2,7 @@
 
 use super::*;
 
-async fn refusal(device: &Device, link: &str) -> PeopleError {
+pub(super) async fn refusal(device: &Device, link: &str) -> PeopleError {
     match device.spaces.join(link).await.unwrap_err() {
         OpenError::People(error) => *error.downcast().unwrap(),
         error => panic!("{error}"),

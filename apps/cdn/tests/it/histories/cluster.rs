@@ -8,7 +8,7 @@ use std::{
 };
 
 use aether_cdn::{Body, Edge, EdgeCache, EdgeState, Options, Purge, Scope, Source};
-use aether_crdt::Spaces;
+use aether_crdt::{Mode, Spaces};
 use aether_mesh::{Node, Preset};
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Response, request};
@@ -35,8 +35,11 @@ pub(super) struct Cluster {
 async fn open(data: PathBuf, ticket: String) -> (TestEdge, String) {
     let node = Node::builder(Preset::Local).mesh("cdn histories").data(data).spawn().await.unwrap();
     let spaces = Spaces::open(&node).await.unwrap();
-    let space =
-        if ticket.is_empty() { spaces.create("site").await } else { spaces.join(&ticket).await };
+    let space = if ticket.is_empty() {
+        spaces.create_as("site", Mode::Open).await
+    } else {
+        spaces.join(&ticket).await
+    };
     let space = space.unwrap();
     let options = Options { largest: LARGEST, ..Options::default() };
     let (edge, _guard) =

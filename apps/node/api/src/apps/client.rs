@@ -74,7 +74,7 @@ impl Client {
     pub async fn grant_app(&self, app: &str, what: &str, write: bool) -> Result<App, ClientError> {
         let path = ["apps", app, "grants", what];
         let request = self.request(Method::PUT, &path, &[("read_only", &!write)])?;
-        self.json(request.timeout(TIMEOUT)).await
+        self.json(request.timeout(2 * TIMEOUT)).await
     }
 
     /// Takes a grant back.

@@ -63,9 +63,9 @@ impl Client {
         self.send(self.http.get(url).timeout(timeout.saturating_add(TIMEOUT))).await.map(drop)
     }
 
-    /// Creates a space.
+    /// Creates a space with roles, whose ticket makes its holders writers until the first removal.
     pub async fn create_space(&self, name: &str) -> Result<Space, ClientError> {
-        self.create_space_as(name, SpaceAccess::Open).await
+        self.request_space(SpaceRequest { name: name.to_owned(), access: None }).await
     }
 
     /// Creates a space with the given access mode.
@@ -85,7 +85,10 @@ impl Client {
         name: &str,
         access: SpaceMode,
     ) -> Result<Space, ClientError> {
-        let body = SpaceRequest { name: name.to_owned(), access };
+        self.request_space(SpaceRequest { name: name.to_owned(), access: Some(access) }).await
+    }
+
+    async fn request_space(&self, body: SpaceRequest) -> Result<Space, ClientError> {
         self.json(self.http.post(self.path(["v1", "spaces"])?).json(&body).timeout(TIMEOUT)).await
     }
 

@@ -51,9 +51,11 @@ pub enum SpaceGrant {
 pub struct SpaceRequest {
     /// The space's name, at most 255 bytes.
     pub name: String,
-    /// Access for nodes that haven't been granted a role.
-    #[serde(default)]
-    pub access: SpaceMode,
+    /// Access for nodes that haven't been granted a role. Without it the space is `granted`, and
+    /// this node's ticket makes its holders writers until the first removal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub access: Option<SpaceMode>,
 }
 
 /// Parameters for copying a space.
@@ -117,6 +119,9 @@ pub struct SpaceInvite {
     pub role: String,
     /// When it expires (RFC 3339).
     pub expires: String,
+    /// Whether it is the invite that the space's ticket carries, which admits any number of nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_standing: bool,
     /// The secret that is joined with like a ticket; only in the response that makes it.
     pub link: Option<String>,
     #[doc(hidden)]

@@ -28,9 +28,10 @@ pub enum Space {
     Create {
         /// The space's name
         name: String,
-        /// Access for nodes that have not been granted a role
-        #[arg(long, value_enum, default_value = "open")]
-        access: SpaceMode,
+        /// Access for nodes that have not been granted a role. Default: granted, with a ticket that
+        /// makes its holders writers until the first removal
+        #[arg(long, value_enum)]
+        access: Option<SpaceMode>,
         #[command(flatten)]
         remote: Remote,
     },

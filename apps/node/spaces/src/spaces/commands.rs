@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use aether_crdt::Ticket;
 use aether_mesh::PeerId;
 use aether_node_api::{client::ClientError, spaces as types};
 use aether_node_frame::terminal::{
@@ -39,7 +40,10 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         Space::Create { name, access, remote } => {
             let node = connect(remote)?;
             check_name_is_free(&node, &name).await?;
-            let created = node.client.create_space_in(&name, access).await;
+            let created = match access {
+                Some(access) => node.client.create_space_in(&name, access).await,
+                None => node.client.create_space(&name).await,
+            };
             print_id(common, &node.explain(created)?)
         }
         Space::Join { ticket, timeout, remote } => {
@@ -276,6 +280,12 @@ async fn explain_owner<T>(
 
 async fn ticket(common: &Common, node: &Connected, space: &str) -> anyhow::Result<()> {
     let ticket = node.explain(node.client.space_ticket(space).await)?;
+    if Ticket::decode(&ticket.ticket).is_ok_and(|read| read.needs_grant()) {
+        output::note(&format!(
+            "this ticket gives no role: to let somebody in, an admin runs `aether space invite \
+             {space} writer`, or `aether space grant`"
+        ));
+    }
     match common.output {
         Output::Json => Ok(output::json(&ticket)?),
         Output::Table => Ok(output::line(&ticket.ticket)?),

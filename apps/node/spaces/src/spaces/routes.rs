@@ -128,8 +128,8 @@ async fn list(State(api): State<Api>) -> Result<Json<Spaces>, Problem> {
     Ok(Json(Spaces { spaces, closed: closed.collect() }))
 }
 
-/// Creates a space. Unless `access` is set, anyone with its ticket can read and write it. A private
-/// space belongs to the node's person, if it has one.
+/// Creates a space. Unless `access` is set, this node's ticket makes its holders writers, until the
+/// first removal. A private space belongs to the node's person, if it has one.
 #[utoipa::path(post, path = "/v1/spaces", request_body = SpaceRequest, responses(
     (status = 201, body = Space),
     (status = 422, description = "The name is too long.", body = Problem),
@@ -140,7 +140,11 @@ async fn create(
     State(api): State<Api>,
     Json(SpaceRequest { name, access }): Json<SpaceRequest>,
 ) -> Result<(StatusCode, Json<Space>), Problem> {
-    let space = api.spaces.create_as(&name, mode(access)).await.map_err(open_problem)?;
+    let created = match access {
+        Some(access) => api.spaces.create_as(&name, mode(access)).await,
+        None => api.spaces.create(&name).await,
+    };
+    let space = created.map_err(open_problem)?;
     Ok((StatusCode::CREATED, Json(describe(&space).await?)))
 }
 
@@ -178,7 +182,7 @@ async fn copy(
 /// the nodes named in the ticket are dialled. Joining is idempotent.
 #[utoipa::path(post, path = "/v1/spaces/join", request_body = SpaceTicket, responses(
     (status = 200, body = Space),
-    (status = 403, description = "The invite has expired or is used.", body = Problem),
+    (status = 403, description = "The invite has ended or is used.", body = Problem),
     (status = 504, description = "The inviting node doesn't answer.", body = Problem),
     (status = 422, description = "Invalid or unsupported ticket.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
@@ -230,7 +234,8 @@ async fn show(
     Ok(Json(described))
 }
 
-/// Returns a ticket for joining a space, with this node's addresses.
+/// Returns a ticket for joining a space, with this node's addresses. It carries the space's
+/// standing invite, if this node has one.
 #[utoipa::path(get, path = "/v1/spaces/{space}/ticket",
     params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(

@@ -263,6 +263,7 @@ async fn publish(
         "published, but the node runs an earlier release, which can't drop the previous files: \
          upgrade it, and publish again"
     );
+    note_spaces_without_invite(&ticket);
     // An older node has no links.
     let link = client.app_link(&app.name).await.map(|found| found.link);
     if format == Output::Json {
@@ -284,6 +285,18 @@ async fn publish(
         false => format!("whoever has the {kind} gets {shared}"),
     });
     Ok(output::line(&text)?)
+}
+
+/// Names the spaces of a release to which its holders get no role.
+fn note_spaces_without_invite(release: &str) {
+    for (target, offer) in Ticket::open(release).unwrap_or_default().offers {
+        if aether_crdt::Ticket::decode(&offer.ticket).is_ok_and(|ticket| ticket.needs_grant()) {
+            output::note(&format!(
+                "the release gives no role in {target}: let each new member in with `aether space \
+                 invite`"
+            ));
+        }
+    }
 }
 
 fn target(request: &AppRequest) -> Target {

@@ -11,6 +11,8 @@
 //! | 1 + n each | some of the publisher's addresses, without its id |
 //! | 3 | the start of a hash of all that |
 
+use std::collections::BTreeMap;
+
 use aether_core::{
     Domain, Hash, PublicKey,
     envelope::{Checksum, Envelope, EnvelopeError},
@@ -36,6 +38,10 @@ pub struct Series {
     pub ticket: String,
     pub number: u64,
     pub is_followed: bool,
+    /// On the publisher's node, the ids of the spaces that earlier releases have offered. If they
+    /// have carried its invite, a space comes with whether that was for writers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub spaces: BTreeMap<String, Option<bool>>,
     /// Why the last update failed.
     #[serde(skip)]
     pub failure: Option<String>,
@@ -57,7 +63,7 @@ impl Series {
         let ticket = Ticket::open(&text).ok()?;
         let number = ticket.number.filter(|number| *number > self.number)?;
         let belongs = ticket.publisher == *publisher.as_bytes() && ticket.series? == self.id();
-        belongs.then_some(Self { ticket: text, number, failure: None, ..*self })
+        belongs.then(|| Self { ticket: text, number, failure: None, ..self.clone() })
     }
 }
 

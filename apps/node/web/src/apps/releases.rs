@@ -1,6 +1,6 @@
 //! Installing and publishing the versions of an app.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::net::IpAddr;
 
 use aether_core::PublicKey;
 use aether_mesh::{
@@ -12,7 +12,7 @@ use aether_node_api::{apps::AppSource, problem::Problem};
 
 use super::{
     AppHost, LOOKUP_TIMEOUT,
-    grants::{MAX_GRANTS, Target},
+    grants::MAX_GRANTS,
     invalid,
     link::{Link, Series},
     peers::{AppKey, AppPeers},
@@ -138,15 +138,12 @@ impl AppHost {
                 "{name} has no files of this node's: see `aether app publish`"
             ))
         })?;
-        let mut offers = BTreeMap::new();
-        for grant in &app.grants {
-            offers.insert(Target::of(grant).to_string(), self.resources.offer(grant).await?);
-        }
-        Pin::Published.keep(&node.blobs(), name, files).await?;
-        Pin::Published.release(&node.blobs(), name, &[files]).await;
         let random = identity::generate().map_err(Problem::busy)?.to_bytes();
         let secret = *random.first_chunk().expect("a key has 32 bytes");
         let mut series = app.series.unwrap_or(Series { secret, ..Series::default() });
+        let offers = self.resources.offers(&app.grants, &mut series).await?;
+        Pin::Published.keep(&node.blobs(), name, files).await?;
+        Pin::Published.release(&node.blobs(), name, &[files]).await;
         // By the clock, so that a node that was restored from a backup still counts upwards.
         series.number = series.number.saturating_add(1).max(wall_now().as_secs() * 1000);
         // Later tickets repeat it, for the nodes that miss this one.

@@ -1,6 +1,8 @@
 //! The spaces and groups behind grants: finding them, offering them in a ticket, and joining them.
 
-use aether_crdt::{OpenError, Spaces};
+use std::collections::BTreeMap;
+
+use aether_crdt::{OpenError, Role, Spaces, Ticket, proto::id::SpaceId};
 use aether_node_api::{
     apps::{AppGrant, AppResource},
     problem::Problem,
@@ -8,7 +10,11 @@ use aether_node_api::{
 use aether_node_chains::groups::{Groups, group_problem};
 use aether_node_spaces::spaces::routes::open_problem;
 
-use super::{grants::Target, ticket::Offer};
+use super::{
+    grants::Target,
+    link::Series,
+    ticket::{self, Offer},
+};
 
 pub(super) struct Resources {
     pub(super) spaces: Spaces,
@@ -60,17 +66,59 @@ impl Resources {
         Ok(entry.id().to_string())
     }
 
-    pub(super) async fn offer(&self, grant: &AppGrant) -> Result<Offer, Problem> {
-        let ticket = match grant.kind {
-            AppResource::Space => {
-                let space = self.spaces.get(&grant.id).await.map_err(open_problem)?;
-                space.ticket().await.map_err(open_problem)?.to_string()
-            }
-            AppResource::Ledger | AppResource::Chain => {
-                self.groups.ticket(&grant.id).await.map_err(group_problem)?.to_string()
-            }
-            _ => String::new(),
-        };
-        Ok(Offer { write: grant.write, ticket, id: grant.id.clone() })
+    /// Returns what the next release of a series offers.
+    ///
+    /// Whoever was expelled from a space still has the link, and gets every release. So from then
+    /// on, releases carry only the invites that earlier ones have carried.
+    pub(super) async fn offers(
+        &self,
+        grants: &[AppGrant],
+        series: &mut Series,
+    ) -> Result<BTreeMap<String, Offer>, Problem> {
+        note_spaces(series);
+        let mut has_shut_out = false;
+        for id in series.spaces.keys() {
+            let Ok(space) = id.parse().map(SpaceId::from_hash) else { continue };
+            has_shut_out |= self.spaces.has_shut_out(space).await.map_err(open_problem)?;
+        }
+        let mut offers = BTreeMap::new();
+        for grant in grants {
+            let ticket = match grant.kind {
+                AppResource::Space => {
+                    let mut write = Some(grant.write);
+                    if has_shut_out {
+                        write = write.min(series.spaces.get(&grant.id).copied().flatten());
+                    }
+                    self.space_ticket(&grant.id, write).await.map_err(open_problem)?.to_string()
+                }
+                AppResource::Ledger | AppResource::Chain => {
+                    self.groups.ticket(&grant.id).await.map_err(group_problem)?.to_string()
+                }
+                _ => String::new(),
+            };
+            let offer = Offer { write: grant.write, ticket, id: grant.id.clone() };
+            offers.insert(Target::of(grant).to_string(), offer);
+        }
+        Ok(offers)
+    }
+
+    /// Returns a ticket with the space's invite for writers or for readers, or with none.
+    async fn space_ticket(&self, id: &str, write: Option<bool>) -> Result<Ticket, OpenError> {
+        let ticket = self.spaces.get(id).await?.ticket().await?;
+        Ok(match write {
+            None => ticket.without_invite(),
+            Some(false) => ticket.for_readers(),
+            Some(true) => ticket,
+        })
+    }
+}
+
+/// Notes the spaces that the latest release of a series offers.
+fn note_spaces(series: &mut Series) {
+    for offer in ticket::Ticket::open(&series.ticket).unwrap_or_default().offers.into_values() {
+        if let Ok(ticket) = Ticket::decode(&offer.ticket) {
+            let write = series.spaces.entry(offer.id).or_default();
+            *write = ticket.role().map(|role| role >= Role::Writer).max(*write);
+        }
     }
 }

@@ -55,6 +55,12 @@ impl Access {
         hasher.finish()
     }
 
+    /// Whether any removal is effective.
+    #[cfg(feature = "net")]
+    pub(crate) fn has_removals(&self) -> bool {
+        self.by_member.keys().any(|member| self.removals_of(*member).next().is_some())
+    }
+
     /// Whether a key has a removal, and no role since.
     pub(crate) fn is_expelled(&self, member: PublicKey) -> bool {
         self.removals_of(member).next().is_some() && self.role_of(&member).is_none()

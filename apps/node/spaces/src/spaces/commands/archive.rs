@@ -146,6 +146,12 @@ pub(super) async fn import(
     } else {
         output::line(&space.id)?;
         output::note(&format!("{taken} entries imported, {known} already present"));
+        if space.status.role.is_none() {
+            output::note(
+                "this node has no role in the space, so it can't write: join with an invite, or \
+                 go on in a new space with `aether space copy`",
+            );
+        }
         if *known > 0 {
             output::note(
                 "an import undoes nothing: what was removed or overwritten since the export stays \

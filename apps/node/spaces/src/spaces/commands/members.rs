@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use aether_mesh::PeerId;
-use aether_node_api::spaces::{SpaceParticipant, SpaceRole};
+use aether_node_api::spaces::{SpaceInvite, SpaceParticipant, SpaceRole};
 use aether_node_frame::terminal::{Common, Connected, Output, Remote, exit::Usage, output};
 use serde_json::json;
 
@@ -81,10 +81,15 @@ pub(super) async fn members(common: &Common, remote: &Remote, space: &str) -> an
     }
     if !invites.is_empty() {
         let mut table = output::table(&["OPEN INVITE", "ROLE", "EXPIRES"]);
-        table.add_rows(invites.into_iter().map(|invite| [invite.id, invite.role, invite.expires]));
+        table.add_rows(invites.into_iter().map(invite_row));
         output::line(&format!("\n{}", table.trim_fmt()))?;
     }
     Ok(())
+}
+
+fn invite_row(invite: SpaceInvite) -> [String; 3] {
+    let end = "at a removal (the ticket's invite)".to_owned();
+    [invite.id, invite.role, if invite.is_standing { end } else { invite.expires }]
 }
 
 /// Returns the id of the one person of this name among a space's members.
@@ -122,7 +127,9 @@ pub(super) async fn expel(
     let invites = open_invites().await;
     super::set_member(node, space, &peer, None, owner).await?;
     if open_invites().await < invites {
-        output::note("this node's open invites have ended; `aether space invite` makes a new one");
+        output::note(
+            "this node's tickets and invites admit nobody new; `aether space invite` makes a link",
+        );
     }
     let people = people(node, space).await;
     let person = people.iter().find(|one| one.peer == peer).and_then(|one| one.person);
@@ -168,6 +175,6 @@ pub(super) async fn invites(common: &Common, remote: &Remote, space: &str) -> an
         return Ok(());
     }
     let mut table = output::table(&["ID", "ROLE", "EXPIRES"]);
-    table.add_rows(invites.into_iter().map(|invite| [invite.id, invite.role, invite.expires]));
+    table.add_rows(invites.into_iter().map(invite_row));
     Ok(output::line(&table.trim_fmt())?)
 }

@@ -84,6 +84,7 @@ fn describe(invite: Invite) -> SpaceInvite {
         id: invite.id,
         role: invite.role.to_string(),
         expires,
+        is_standing: invite.is_standing,
         link: None,
         _non_exhaustive: (),
     }

@@ -116,7 +116,7 @@ pub(super) async fn grant(
         (status = 204),
         (status = 403, description = "This node may not remove the member.", body = Problem),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 409, description = "Ambiguous name, or the space is open.", body = Problem),
         (status = 422, description = "Invalid peer id.", body = Problem),
     ))]
 pub(super) async fn expel(
@@ -143,6 +143,7 @@ pub fn access_of(space: &aether_crdt::Space) -> &'static str {
 pub fn access_problem(error: ChangeAccessError) -> Problem {
     match error {
         ChangeAccessError::Write(failed) => write_problem(WriteError::Failed(failed)),
+        ChangeAccessError::OpenSpace => Problem::conflict(error.to_string()),
         error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
     }
 }

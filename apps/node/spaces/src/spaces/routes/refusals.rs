@@ -79,8 +79,10 @@ pub fn people_problem(error: PeopleError) -> Problem {
         Error::OtherWords(_) | Error::Refused(_) | Error::Removed | Error::Role(_) => {
             StatusCode::FORBIDDEN
         }
-        Error::Taken(_) | Error::NotSynced(_) | Error::TooMany(_) => StatusCode::CONFLICT,
-        Error::Unreachable(_) => StatusCode::GATEWAY_TIMEOUT,
+        Error::Taken(_) | Error::NotSynced(_) | Error::TooMany(_) | Error::OpenSpace => {
+            StatusCode::CONFLICT
+        }
+        Error::Unreachable(_) | Error::CreatorAway(_) => StatusCode::GATEWAY_TIMEOUT,
         Error::Disk(_) => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };

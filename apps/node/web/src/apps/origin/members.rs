@@ -179,7 +179,7 @@ async fn make_link(
 ) -> Result<String, Problem> {
     let _turn = visit.origins.host.turn.lock().await;
     let open = space.invites();
-    if open.len() >= MAX_LINKS {
+    if open.iter().filter(|invite| !invite.is_standing).count() >= MAX_LINKS {
         return Err(invalid(format!(
             "{MAX_LINKS} links are open: wait until some are used or expire"
         )));

@@ -51,6 +51,12 @@ pub(super) async fn grant(
     let _turn = api.turn.lock().await;
     let record = api.registry.get(&app)?;
     let (target, id) = match record.current_grant(&target) {
+        // The offer may now give a higher role in its space.
+        Some(granted)
+            if !granted.write && read_only != Some(true) && record.offers.contains_key(&target) =>
+        {
+            choose(&api, &record, target).await?
+        }
         Some(granted) => (target, granted.id.clone()),
         None if record.grants.len() >= MAX_GRANTS => {
             return Err(invalid(format!("{app} has {MAX_GRANTS} grants, the limit: revoke one")));

@@ -9,6 +9,7 @@ import type { Space } from "../../../common/openapi.js";
 import { Card } from "../../../common/panel.js";
 
 const MODES: Record<string, string> = {
+  default: "This node's ticket makes its holders writers, until you expel somebody.",
   open: "Anyone with the ticket can read and write.",
   readable: "Anyone with the ticket can read. Writing needs a role.",
   granted: "Reading and writing need a role.",
@@ -25,15 +26,16 @@ async function add(path: string, request: object) {
 
 export function CreateSpace() {
   const { run, outcome } = useAction();
-  const [access, setAccess] = useState("open");
+  const [mode, setMode] = useState("default");
+  const access = mode === "default" ? undefined : mode;
   return (
-    <Card title="Create a space on this node" about={`${MODES[access]} This can't be changed.`}>
+    <Card title="Create a space on this node" about={`${MODES[mode]} This can't be changed.`}>
       <Form submit={({ name = "" }) => run(() => add("spaces", { name: name.trim(), access }))}>
         <Field name="name" label="Name" />
         <select
           name="access"
           aria-label="Access"
-          onChange={(event) => setAccess(event.currentTarget.value)}
+          onChange={(event) => setMode(event.currentTarget.value)}
         >
           {Object.keys(MODES).map((mode) => (
             <option>{mode}</option>

@@ -54,7 +54,7 @@ export function Invites({ id, isOwner }: { id: string; isOwner: boolean }) {
             columns={[
               ["Invite", ({ id }) => <code>{id}</code>, "text"],
               ["Role", ({ role }) => role],
-              ["Expires", ({ expires }) => <span title={expires}>{ago(Date.parse(expires))}</span>],
+              ["Expires", (invite) => <Expiry invite={invite} />],
               [
                 "",
                 ({ id }) => <RowButton verb="Revoke" of={id} click={() => revoke(id)} />,
@@ -66,6 +66,11 @@ export function Invites({ id, isOwner }: { id: string; isOwner: boolean }) {
       )}
     </Panel>
   );
+}
+
+function Expiry({ invite: { expires, is_standing } }: { invite: SpaceInvite }) {
+  if (is_standing) return <>At a removal (the ticket's invite)</>;
+  return <span title={expires}>{ago(Date.parse(expires))}</span>;
 }
 
 function Terms({ isOwner }: { isOwner: boolean }) {
