@@ -96,5 +96,6 @@ async fn is_own(_: SocketAddr, _: SocketAddr) -> io::Result<bool> {
     Err(io::Error::other("this operating system is not supported"))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
