@@ -254,7 +254,7 @@ async fn commands_reach_no_other_node() {
         let message = failure(&output(&mut own.aether(command)), 3);
         assert!(message.contains("belongs to another node"), "{message}");
     }
-    assert!(other.client.spaces().await.unwrap().is_empty());
+    assert!(other.client.spaces().await.unwrap().spaces.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
