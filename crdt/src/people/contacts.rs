@@ -54,6 +54,20 @@ impl People {
         Ok(share.dial(known).await.map_err(|_| OpenError::Closed)?)
     }
 
+    /// Returns the connected devices and keepers that are in other private meshes, with their
+    /// addresses.
+    #[doc(hidden)]
+    pub fn connected_outsiders(&self) -> Vec<(PeerId, Vec<Multiaddr>)> {
+        let shares: Vec<_> = self.state().shares.values().cloned().collect();
+        let mut all = Vec::new();
+        for share in shares {
+            let peers = share.connected().into_iter();
+            let outsiders = peers.filter(|peer| self.driver.node.is_outsider(peer));
+            all.extend(outsiders.map(|peer| (peer, share.addresses_of(&peer))));
+        }
+        all
+    }
+
     /// Returns the other nodes that are running: the mesh's members, and connected outsiders.
     pub(super) async fn online(&self) -> Result<Vec<PublicKey>> {
         let mut outsiders = Vec::new();

@@ -1,7 +1,7 @@
 //! The handle by which a layer shares a subject, and the table that all such handles write to.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -180,6 +180,15 @@ impl Share {
         let table = self.0.contacts.table();
         let own = table.get(&self.0.subject)?.addresses().filter(|(other, _)| other == peer);
         own.last().map(|(_, address)| address)
+    }
+
+    /// Returns the addresses that a participant has signed, and those that a ticket gave for it.
+    pub fn addresses_of(&self, peer: &PeerId) -> Vec<Multiaddr> {
+        let table = self.0.contacts.table();
+        let all = table.get(&self.0.subject).into_iter().flat_map(Participants::addresses);
+        let own = all.filter(|(owner, _)| owner == peer).map(|(_, address)| address);
+        let own: BTreeSet<Multiaddr> = own.collect();
+        own.into_iter().collect()
     }
 
     /// Returns those of the [participants](Self::peers) that are connected.

@@ -50,7 +50,7 @@ impl PeopleFeature {
             let says = "there is no keeper, so the words recover nothing once all devices are lost";
             return Some(info("person", says, Some("add one: see `aether person link --keeper`")));
         }
-        let online = online(&self.node).await;
+        let online = online(&self.node, &self.people).await;
         let is_kept = keepers.iter().any(|keeper| online.contains_key(&keeper.peer));
         let says = "no keeper is connected, so new writes exist only on devices";
         let advice = "start it or, if it has lost its data, remove it and link it again";
@@ -60,10 +60,8 @@ impl PeopleFeature {
 
 /// Returns the other nodes that are running, with their addresses: the mesh's members, and the
 /// connected outsiders.
-async fn online(node: &Node) -> BTreeMap<PeerId, Vec<Multiaddr>> {
+async fn online(node: &Node, people: &People) -> BTreeMap<PeerId, Vec<Multiaddr>> {
     let members = node.members().await.unwrap_or_default();
-    let connections = node.status().await.into_iter().flat_map(|status| status.connections);
-    let outsiders = connections.filter(|connection| node.is_outsider(&connection.peer));
-    let outsiders = outsiders.map(|connection| (connection.peer, vec![connection.address]));
+    let outsiders = people.connected_outsiders();
     members.into_iter().map(|member| (member.peer, member.addresses)).chain(outsiders).collect()
 }

@@ -231,7 +231,7 @@ fn node_name(given: Option<String>) -> String {
 }
 
 async fn describe(api: &Api, mut person: aether_crdt::Person) -> Person {
-    let online = super::online(api.node()).await;
+    let online = super::online(api.node(), &api.people).await;
     let own = api.node().ticket_addresses().await.unwrap_or_default();
     person.nodes.sort_by_key(|node| (node.kind == NodeKind::Keeper, node.name.clone()));
     person.spaces.sort_by_key(|space| space.name.clone());
