@@ -43,6 +43,7 @@ struct Behaviour {
 }
 
 impl Attacker {
+    /// Returns once the target has announced the topic. Until then, gossipsub would send nothing.
     pub(crate) async fn start(target: &Node, topic: &str) -> Self {
         Self::start_over("/tcp/", target, topic).await
     }
@@ -157,7 +158,10 @@ async fn run(
                     gossipsub::Event::Message { message, .. } => {
                         AttackerEvent::Envelope(message.data)
                     }
-                    gossipsub::Event::Subscribed { .. } => AttackerEvent::Subscribed,
+                    // A node also subscribes to topics of its own, and may announce those first.
+                    gossipsub::Event::Subscribed { topic: theirs, .. } if theirs == topic.hash() => {
+                        AttackerEvent::Subscribed
+                    }
                     _ => continue,
                 },
                 SwarmEvent::ConnectionClosed { .. } => AttackerEvent::Closed,
@@ -223,6 +227,29 @@ async fn attack(mesh: &str, fault: &str, next: impl Fn(&Node, u64) -> Vec<u8>) {
     assert!(!status.connections.iter().any(|c| c.peer == attacker.peer));
     drop(attacker);
     shutdown(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_attacker_waits_for_a_target_that_joins_late() {
+    let target = builder("joins late").spawn().await.unwrap();
+    let _other = target.topic::<String>("other").await.unwrap();
+    let attack = async {
+        let attacker = Attacker::start(&target, "t").await;
+        let topic = TopicId::new(&target.mesh(), "t");
+        let key = SecretKey::from_bytes([9; 32]);
+        let envelope = Envelope::seal(&key, &target.mesh(), &topic, header(1), b"\x61x");
+        attacker.send(envelope.bytes().to_vec()).await;
+        attacker
+    };
+    let join = async {
+        let is_known = |peer: &aether_mesh::Connection| !peer.agent.is_empty();
+        let connections = async || target.status().await.unwrap().connections;
+        until("the attacker", async || connections().await.iter().any(is_known)).await;
+        target.topic::<String>("t").await.unwrap().subscribe().await.unwrap()
+    };
+    let (_attacker, mut reader) = tokio::join!(attack, join);
+    assert_eq!(soon("the message", reader.next()).await.unwrap().value, "x");
+    target.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
