@@ -70,10 +70,11 @@ pub use self::{
     handle::{Blobs, GetBuilder, GetError, MAX_READ},
     private::{Circle, PrivateBlobs},
     store::{
-        AddError, Added, BeginError, BlobInfo, BlobStatus, BlobStore, Collection, CollectionError,
-        Download, Encoder, Entry, Eviction, ExportError, FileError, FinishedBlob, GROUP, MAX_SIZE,
-        NewBlob, OpenError, Options, Pin, PinError, PinScope, Progress, ProveError, QuotaExceeded,
-        ReadError, Reader, RemoveError, WriteError, Writer, encoded_len, groups,
+        ADDED_PIN, AddError, Added, BeginError, BlobInfo, BlobStatus, BlobStore, Collection,
+        CollectionError, Download, Encoder, Entry, Eviction, ExportError, FileError, FinishedBlob,
+        GROUP, MAX_SIZE, NewBlob, OpenError, Options, Pin, PinError, PinScope, Progress,
+        ProveError, QuotaExceeded, ReadError, Reader, RemoveError, WriteError, Writer, encoded_len,
+        groups,
     },
 };
 #[cfg(feature = "net")]

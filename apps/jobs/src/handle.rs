@@ -1,13 +1,14 @@
 //! The public handle to jobs.
 
 mod background;
+mod copies;
 mod files;
 mod output;
 
 use std::{
     collections::BTreeMap,
     io::{self, Read},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -47,7 +48,8 @@ const DISCOVERY: Duration = Duration::from_secs(4);
 ///
 /// **Consistency.** Calls are linearizable, and need a majority of the broker. A submitted job is
 /// synced to disk on that majority. Its result appears whole or not at all, after two workers have
-/// synced it, if there are two. A task may run more than once, but counts once.
+/// synced it, if there are two, and a copy that is lost is replaced. A task may run more than once,
+/// but counts once.
 #[derive(Clone, Debug)]
 pub struct Jobs {
     inner: Arc<Inner>,
@@ -64,6 +66,9 @@ struct Inner {
     /// This node as a member of the broker, if it is one.
     member: watch::Sender<Option<Member>>,
     members: Client,
+    workers: Client,
+    /// Whether this node leaves for good.
+    is_retiring: AtomicBool,
 }
 
 impl Jobs {
@@ -86,6 +91,8 @@ impl Jobs {
             worker_service: Mutex::default(),
             member: watch::Sender::default(),
             members: node.client(rpc::MEMBER),
+            workers: node.client(rpc::WORKER),
+            is_retiring: AtomicBool::new(false),
         });
         if is_involved {
             inner.serve_worker().await?;
@@ -246,10 +253,11 @@ impl Inner {
     }
 
     /// Answers coordinators. One that only holds input must do so too, to be seen as present.
-    async fn serve_worker(&self) -> Result<(), Error> {
+    async fn serve_worker(self: &Arc<Self>) -> Result<(), Error> {
         let mut service = self.worker_service.lock().await;
         if service.is_none() {
-            let served = self.node.serve(rpc::WORKER, self.worker.service()).await;
+            let endpoints = copies::route(self.worker.service(), self);
+            let served = self.node.serve(rpc::WORKER, endpoints).await;
             let failed = |error| Error::Conflict(format!("failed to start the worker: {error}"));
             *service = Some(served.map_err(failed)?);
         }

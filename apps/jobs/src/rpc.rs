@@ -21,7 +21,7 @@ use crate::{
 pub(crate) const MEMBER: &str = "aether.jobs";
 /// The service of each node that allows a key, shares a folder or has staged input.
 pub(crate) const WORKER: &str = "aether.jobs.worker";
-/// The maximum number of jobs in one [`AskFates`].
+/// The maximum number of jobs in one [`AskFates`] or [`AskKept`].
 pub(crate) const MAX_FATES: usize = 256;
 
 pub(crate) trait Message: Encode<()> + for<'a> Decode<'a, ()> + Send + 'static {}
@@ -88,6 +88,8 @@ requests! {
     // To a worker.
     "v1.describe": Describe => NodeInfo;
     "v1.assign": Assign => Option<Progress>;
+    "v1.kept": AskKept => Option<BTreeSet<JobId>>;
+    "v1.keep": Keep => ();
     // To a member.
     "v1.announce": Announce => ();
     "v1.nodes": AskNodes => BTreeMap<NodeId, NodeInfo>;
@@ -132,6 +134,14 @@ pub(crate) struct Progress {
     /// The attempts that wait for a slot.
     #[n(3)] pub(crate) queued: BTreeSet<AttemptId>,
 }
+
+/// Asks which of these results a worker keeps whole. One that leaves for good replies `None`.
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct AskKept(#[n(0)] pub(crate) Vec<(JobId, Blob)>);
+
+/// Has a worker fetch and keep a job's result. If the call is cut off, the next one resumes.
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct Keep(#[n(0)] pub(crate) JobId);
 
 /// The names of the caller's shared folders.
 #[derive(Debug, Encode, Decode)]

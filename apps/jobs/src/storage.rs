@@ -14,7 +14,7 @@ use std::{
 };
 
 use aether_core::{BlobId, Time};
-use aether_mesh::{BlobStore, Blobs, Clock, GetError};
+use aether_mesh::{BlobStore, Blobs, Clock, GetError, blobs::BlobStatus};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 use self::pins::Pins;
@@ -69,7 +69,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 
 impl Storage {
     pub(crate) fn open(blobs: &Blobs) -> Self {
-        let pins = Arc::new(Pins::read(blobs.clone()));
+        let pins = Arc::new(Pins::read(blobs.as_cache()));
         let jobs = Mutex::new(pins.jobs().into_iter().map(|job| (job, Usage::default())).collect());
         Self { blobs: blobs.look_for(SEARCH), pins, clock: Clock::start(), jobs }
     }
@@ -110,6 +110,24 @@ impl Storage {
             .into_iter()
             .filter(|(_, usage)| usage.asked.is_none_or(|at| now.since(at) >= RESULT_INTERVAL));
         results.take(RESULTS_AT_ONCE).chain(others).take(MAX_FATES).map(|(job, _)| *job).collect()
+    }
+
+    /// Returns the jobs that have anything here.
+    pub(crate) fn all(&self) -> Vec<JobId> {
+        self.jobs().keys().copied().collect()
+    }
+
+    /// Returns the jobs of which only the result is left.
+    pub(crate) fn results(&self) -> Vec<JobId> {
+        self.jobs().iter().filter(|(_, usage)| usage.is_only_result).map(|(job, _)| *job).collect()
+    }
+
+    /// Whether all of a job's result is stored and pinned.
+    pub(crate) async fn keeps(&self, job: JobId, result: Blob) -> bool {
+        let is_kept = |id| {
+            self.pins.has(job, id) && matches!(self.blobs.status(&id), BlobStatus::Complete { .. })
+        };
+        is_kept(result.id()) && self.content(Some(result)).await.into_iter().all(is_kept)
     }
 
     /// Removes what a job no longer needs. What is in use is left for a later call.

@@ -20,7 +20,7 @@
 //! | none needed | read health and the OpenAPI document |
 //! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, attachments, presence, archives of spaces, people, groups, ledgers and chains with their proofs, stores and their backups, sharded maps, the broker with its queues, tasks and streams, jobs and pipelines with their results, the health of replicas, the statistics and last purges of sites, metrics, the overview of the mesh |
 //! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, put, delete, keep and release attachments, write to maps, documents, groups, stores and sharded maps, push, lease and manage tasks, queues, schedules and streams, submit signed jobs, cancel jobs and delete their results, create signed pipelines and delete them, submit transactions to ledgers and chains, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores, sharded maps and the broker |
-//! | admin | dial, revoke, renew the node's membership; join, import, checkpoint, compact, close, open and delete spaces, change their members' roles and invite to them; create, link, recover and keep people; join partitioned maps and set their members; found, join and leave groups, ledgers and chains, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain, split, back up, restore and recover sharded maps; create, join, back up, restore, recover and leave the broker, and set its members and quota; forget absent workers; serve, publish and open apps, and set their grants and invites; remove blobs; read and write files on the node's machine, and publish a folder there as a site; change the log's level, and read the log, the audit log and the settings |
+//! | admin | dial, revoke, renew the node's membership; hand over its data; join, import, checkpoint, compact, close, open and delete spaces, change their members' roles and invite to them; create, link, recover and keep people; join partitioned maps and set their members; found, join and leave groups, ledgers and chains, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain, split, back up, restore and recover sharded maps; create, join, back up, restore, recover and leave the broker, and set its members and quota; forget absent workers; serve, publish and open apps, and set their grants and invites; remove blobs; read and write files on the node's machine, and publish a folder there as a site; change the log's level, and read the log, the audit log and the settings |
 //!
 //! A token is checked when a request starts. If an unexpired token is revoked, its event streams
 //! end within five seconds. A token's expiry doesn't end a stream.
@@ -96,8 +96,8 @@ pub use aether_node_api::{
     },
     raft::{KvMember, KvQuota, KvTicket},
     replication::{
-        ConcernKind, Replica, ReplicaConcern, ReplicaCondition, ReplicaHealth, ReplicaState,
-        Replication, ReplicationKind, ReplicationState,
+        ConcernKind, OnlyCopy, Replica, ReplicaConcern, ReplicaCondition, ReplicaHealth,
+        ReplicaState, Replication, ReplicationKind, ReplicationState,
     },
     services::{CalledInstance, CalledService, Instance, Item, NodeReply, Services},
     sites::{

@@ -139,7 +139,8 @@ enum Command {
     /// Wait until the node may be stopped without costing any majority
     ///
     /// Says what it waits for. It stops nothing and reserves nothing, so drain and stop one node at
-    /// a time. The node hands over what it leads when it stops.
+    /// a time. The node hands over what it leads when it stops. If it has the only copy of any
+    /// data, the command names that data.
     Drain(maintenance::cli::Drain),
     /// Show the members of the mesh and the connected peers
     Peers(Remote),

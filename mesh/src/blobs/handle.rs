@@ -46,8 +46,10 @@ pub const MAX_READ: u64 = 64 * 1024 * 1024;
 /// restart. [Added](Self::add_path) content is synced to disk before its id is returned. The node
 /// serves its blobs, including partial ones, to every node of the mesh.
 ///
-/// **Bounds.** The store has a quota (`blobs.store` in [`Config`](crate::Config)), enforced by
-/// evicting unpinned blobs. Without a data folder, nothing survives a restart.
+/// **Bounds.** Added content gets the pin [`added`](super::ADDED_PIN), and stays until it is
+/// [removed](Self::remove). Unpinned blobs, such as fetched ones, are evicted when the disk or the
+/// quota (`blobs.store` in [`Config`](crate::Config)) is full. If that isn't enough, an add fails.
+/// Without a data folder, nothing survives a restart.
 ///
 /// **Cost.** One gossip query and a stream to each of up to 8 holders. Hashes add 1% to the bytes
 /// transferred.
@@ -57,6 +59,8 @@ pub const MAX_READ: u64 = 64 * 1024 * 1024;
 pub struct Blobs {
     store: BlobStore,
     requests: mpsc::Sender<Request>,
+    /// See [`as_cache`](Self::as_cache).
+    is_cache: bool,
     /// See [`within`](Self::within).
     within: Option<BlobId>,
     /// See [`among`](Self::among).
@@ -91,6 +95,7 @@ impl Blobs {
             _node: node,
             store,
             requests,
+            is_cache: false,
             within: None,
             among: None,
             look_for: None,
@@ -125,6 +130,12 @@ impl Blobs {
         Self { max_size: size, ..self.clone() }
     }
 
+    /// Returns a handle for content that the caller pins itself, or can make again. What it adds
+    /// may be evicted, and it doesn't remove what was added through other handles.
+    pub fn as_cache(&self) -> Self {
+        Self { is_cache: true, ..self.clone() }
+    }
+
     /// Returns the on-disk store. Its methods block.
     pub fn store(&self) -> &BlobStore {
         &self.store
@@ -138,10 +149,8 @@ impl Blobs {
         path: impl Into<PathBuf>,
         mut progress: impl FnMut(u64) + Send + 'static,
     ) -> Result<Added, AddError> {
-        let (store, path) = (self.store.clone(), path.into());
-        let added = blocking(move || store.add_path(&path, &mut progress)).await?;
-        self.announce(&added).await;
-        Ok(added)
+        let path = path.into();
+        self.add(move |store| store.add_path(&path, &mut progress)).await
     }
 
     /// Like [`add_path`](Self::add_path) for a folder, with only the files that `admits` accepts:
@@ -152,19 +161,14 @@ impl Blobs {
         mut admits: impl FnMut(&str) -> bool + Send + 'static,
         mut progress: impl FnMut(u64) + Send + 'static,
     ) -> Result<Added, AddError> {
-        let store = self.store.clone();
         let path = path.into();
-        let added = blocking(move || store.add_folder(&path, &mut admits, &mut progress)).await?;
-        self.announce(&added).await;
-        Ok(added)
+        self.add(move |store| store.add_folder(&path, &mut admits, &mut progress)).await
     }
 
     /// Adds bytes from memory.
     pub async fn add_bytes(&self, bytes: impl Into<Bytes>) -> Result<Added, AddError> {
-        let (store, bytes) = (self.store.clone(), bytes.into());
-        let added = blocking(move || store.add_bytes(&bytes)).await?;
-        self.announce(&added).await;
-        Ok(added)
+        let bytes = bytes.into();
+        self.add(move |store| store.add_bytes(&bytes)).await
     }
 
     /// Adds a reader's entire content. Dropping the future doesn't stop the operation.
@@ -172,15 +176,24 @@ impl Blobs {
         &self,
         mut reader: impl Read + Send + 'static,
     ) -> Result<Added, AddError> {
-        let store = self.store.clone();
-        let added = blocking(move || store.add_reader(&mut reader, &mut |_| {})).await?;
-        self.announce(&added).await;
-        Ok(added)
+        self.add(move |store| store.add_reader(&mut reader, &mut |_| {})).await
     }
 
-    async fn announce(&self, added: &Added) {
+    /// Keeps what a [cache](Self::as_cache) has added, as if this handle had added it.
+    pub async fn keep(&self, added: Added) -> Result<Added, AddError> {
+        self.add(|store| Ok(store.check_reserve(0).map(|()| added)?)).await
+    }
+
+    async fn add(
+        &self,
+        add: impl FnOnce(&BlobStore) -> Result<Added, AddError> + Send + 'static,
+    ) -> Result<Added, AddError> {
+        let store = self.store.clone();
+        let is_cache = self.is_cache;
+        let added = blocking(move || if is_cache { add(&store) } else { store.keep(add) }).await?;
         // This only fails if the node has stopped, and then there is nothing to announce.
         let _ = self.requests.send(Request::Hold { id: added.id() }).await;
+        Ok(added)
     }
 
     /// Fetches a complete blob. The download starts when the result is awaited.
@@ -305,10 +318,12 @@ impl Blobs {
         self.store.pins()
     }
 
-    /// Removes a blob that is neither in use nor pinned.
+    /// Removes a blob that isn't in use, and has no pin except the one that its add has set. The
+    /// files of a removed folder stay until they are evicted or removed.
     pub async fn remove(&self, id: BlobId) -> Result<(), RemoveError> {
         let store = self.store.clone();
-        blocking(move || store.remove(&id)).await?;
+        let remove = if self.is_cache { BlobStore::remove } else { BlobStore::remove_kept };
+        blocking(move || remove(&store, &id)).await?;
         let _ = self.requests.send(Request::Release { id }).await;
         Ok(())
     }

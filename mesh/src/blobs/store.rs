@@ -32,6 +32,7 @@ mod error;
 mod export;
 mod folder;
 mod index;
+mod keeping;
 mod new_blob;
 mod pins;
 mod policy;
@@ -61,6 +62,7 @@ pub use self::{
         AddError, BeginError, ExportError, FileError, OpenError, PinError, ProveError,
         QuotaExceeded, ReadError, RemoveError, WriteError,
     },
+    keeping::ADDED_PIN,
     new_blob::{FinishedBlob, NewBlob},
     pins::{Pin, PinScope},
     policy::Eviction,
@@ -83,8 +85,9 @@ pub struct Options {
     /// Maximum bytes on disk for content and outboards. Unlimited by default.
     pub quota: u64,
     /// Bytes to leave free on the disk. When free space falls below this, adding data evicts blobs
-    /// that are neither pinned nor in use. Defaults to 128 MiB, twice what the node's database
-    /// needs to keep working.
+    /// that are neither pinned nor in use. If that isn't enough, an add through
+    /// [`Blobs`](crate::Blobs) fails. Defaults to 128 MiB, twice what the node's database needs to
+    /// keep working.
     pub reserve: u64,
     /// The eviction policy.
     pub eviction: Eviction,
@@ -146,6 +149,8 @@ struct Inner {
 #[derive(Clone)]
 pub struct BlobStore {
     inner: Arc<Inner>,
+    /// Whether an add through this handle fails instead of using the disk's reserve.
+    spares_reserve: bool,
 }
 
 impl fmt::Debug for BlobStore {
@@ -186,7 +191,7 @@ impl BlobStore {
             index.insert(blob, charge, 0);
         }
         let inner = Inner { index: Mutex::new(index), pinning: Mutex::new(()), folder };
-        let store = Self { inner: Arc::new(inner) };
+        let store = Self { inner: Arc::new(inner), spares_reserve: false };
         store.pin_all_children();
         let mut index = store.inner.index();
         index.loaded();

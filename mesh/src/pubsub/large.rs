@@ -103,7 +103,7 @@ impl LargeMessages {
         let is_user_blob = self.is_user_blob(blobs, &id);
         // Pin before adding, so that the blob can't be evicted between the two steps.
         self.retain(blobs, reference, is_user_blob).await.map_err(|error| error.to_string())?;
-        if let Err(error) = blobs.add_bytes(encoded).await {
+        if let Err(error) = blobs.as_cache().add_bytes(encoded).await {
             self.release(blobs, &id).await;
             return Err(error.to_string());
         }

@@ -179,3 +179,27 @@ fn counter(node: &Node, name: &str) -> u64 {
     let line = text.lines().find(|line| line.split(' ').next() == Some(name));
     line.and_then(|line| line.rsplit(' ').next()).and_then(|count| count.parse().ok()).unwrap()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_added_blob_stays_until_it_is_removed() {
+    let builder = builder("added").configure(|config| config.blobs.store.quota = 250_000);
+    let node = builder.spawn().await.unwrap();
+    let blobs = node.blobs();
+    let own = blobs.add_bytes(vec![1; 100_000]).await.unwrap().id();
+    blobs.as_cache().add_bytes(vec![2; 100_000]).await.unwrap();
+    let later = blobs.add_bytes(vec![3; 100_000]).await.unwrap().id();
+    let refusal = blobs.add_bytes(vec![4; 100_000]).await.unwrap_err();
+    assert!(refusal.to_string().contains("quota exceeded"), "{refusal}");
+    blobs.as_cache().remove(own).await.unwrap_err();
+
+    // A removal that fails leaves the blob protected.
+    let in_use = blobs.add_bytes("in use").await.unwrap();
+    blobs.remove(in_use.id()).await.unwrap_err();
+    assert_eq!(blobs.pins().len(), 3);
+    for id in [own, later] {
+        blobs.remove(id).await.unwrap();
+    }
+    assert_eq!((blobs.list().len(), blobs.pins().len()), (1, 1));
+    drop(in_use);
+    node.shutdown().await;
+}

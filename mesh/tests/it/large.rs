@@ -116,14 +116,14 @@ async fn what_is_kept_is_bounded_and_forgotten_at_the_next_start() {
     }
     let held: Vec<BlobId> = blobs.list().into_iter().map(|held| held.id).collect();
     assert!(held.contains(&own) && held.len() == 2, "{held:?}");
-    assert_eq!(blobs.pins().len(), 1);
+    assert_eq!(blobs.pins().len(), 2);
     drop((topic, blobs));
     node.shutdown().await;
     drop(node);
     let node = start().await;
     let blobs = node.blobs();
     let held: Vec<BlobId> = blobs.list().into_iter().map(|held| held.id).collect();
-    assert_eq!((held, blobs.pins()), (vec![own], vec![]));
+    assert_eq!((held, blobs.pins().len()), (vec![own], 1));
     drop(blobs);
     node.shutdown().await;
 }

@@ -156,7 +156,7 @@ impl Edge {
         };
         let on_read = progress.clone();
         let on_read = move |bytes| on_read(PublishProgress::Read(bytes));
-        let added = self.inner.node.blobs().add_folder(&folder, admits, on_read).await;
+        let added = self.inner.node.blobs().as_cache().add_folder(&folder, admits, on_read).await;
         let added = added.map_err(|source| EdgeError::Folder { path: folder.clone(), source })?;
         let mut left_out = left_out.lock().unwrap_or_else(PoisonError::into_inner).clone();
         left_out.sort();

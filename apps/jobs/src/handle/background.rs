@@ -1,4 +1,5 @@
-//! What a node does unasked: following its broker, announcing its shares, and cleaning up.
+//! What a node does unasked: following its broker, announcing its shares, replacing lost copies
+//! of results, and cleaning up.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +8,7 @@ use aether_queue::{Broker, BrokerSlot};
 use aether_task::JoinSet;
 use tokio::{sync::watch, time::sleep};
 
-use super::Inner;
+use super::{Inner, copies};
 use crate::{
     error::Error,
     leases::RETRY,
@@ -25,6 +26,7 @@ pub(super) fn start(inner: &Arc<Inner>, slot: &BrokerSlot) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn_on(follow_broker(Arc::clone(inner), brokers), runtime);
     tasks.spawn_on(clean_up(Arc::clone(inner)), runtime);
+    tasks.spawn_on(copies::replace_lost(Arc::clone(inner)), runtime);
     if !inner.config.shares.is_empty() {
         tasks.spawn_on(announce_shares(Arc::clone(inner)), runtime);
     }

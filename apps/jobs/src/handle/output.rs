@@ -5,13 +5,13 @@ use std::io::{self, Write};
 use aether_mesh::{GetError, blobs::proto::fetch::ProviderError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::Jobs;
+use super::{Inner, Jobs};
 use crate::{
     engine::ReadAt,
     error::Error,
     ids::{Blob, JobId, NodeId, names},
     proto::Source,
-    status::{JobResult, JobState},
+    status::{JobResult, JobState, JobStatus},
     storage::Hold,
 };
 
@@ -29,16 +29,22 @@ pub struct JobOutput {
 impl Jobs {
     /// Fetches the result of a job that has succeeded. This node then keeps it too.
     pub async fn output(&self, job: JobId) -> Result<JobOutput, Error> {
-        self.fetch_output(job, None).await
+        self.inner.fetch_output(self.status(job).await?, None).await
     }
 
     /// Fetches one [part](JobResult::parts) of a result.
     pub async fn output_part(&self, job: JobId, part: u32) -> Result<JobOutput, Error> {
-        self.fetch_output(job, Some(part)).await
+        self.inner.fetch_output(self.status(job).await?, Some(part)).await
     }
+}
 
-    async fn fetch_output(&self, job: JobId, only: Option<u32>) -> Result<JobOutput, Error> {
-        let status = self.status(job).await?;
+impl Inner {
+    pub(super) async fn fetch_output(
+        &self,
+        status: JobStatus,
+        only: Option<u32>,
+    ) -> Result<JobOutput, Error> {
+        let job = status.id;
         let result = status.result.ok_or_else(|| match (status.state, status.failure) {
             (JobState::Succeeded, _) => Error::NotFound(format!(
                 "the result of job {job} has expired or was deleted: run the job again"
@@ -50,9 +56,9 @@ impl Jobs {
             let parts = result.parts;
             return Err(Error::NotFound(format!("no part {part}: job {job} has {parts}, from 0")));
         }
-        let hold = self.inner.storage.hold(job).await;
+        let hold = self.storage.hold(job).await;
         self.fetch_blob(&hold, &result, result.collection).await?;
-        let collection = self.inner.node.blobs().collection(result.collection.id()).await;
+        let collection = self.node.blobs().collection(result.collection.id()).await;
         let collection = collection.map_err(|error| Error::Storage(error.to_string()))?;
         let files =
             (0..).zip(collection.iter()).filter(|(n, _)| only.is_none_or(|part| part == *n));
@@ -73,7 +79,7 @@ impl Jobs {
         };
         let mut silent = result.holders.clone();
         let lacking = peers.iter().filter(|(_, why)| *why == ProviderError::NotHeld);
-        for peer in lacking.map(|(peer, _)| *peer).chain([self.inner.node.id()]) {
+        for peer in lacking.map(|(peer, _)| *peer).chain([self.node.id()]) {
             silent.remove(&NodeId::from(peer));
         }
         Err(match silent.is_empty() {

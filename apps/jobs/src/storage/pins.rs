@@ -62,6 +62,10 @@ impl Pins {
         self.index().keys().filter(|(_, owner)| *owner == job).map(|(id, _)| *id).collect()
     }
 
+    pub(super) fn has(&self, job: JobId, id: BlobId) -> bool {
+        self.index().contains_key(&(id, job))
+    }
+
     /// Pins a blob durably. This blocks.
     pub(super) fn add(&self, job: JobId, id: BlobId) -> io::Result<()> {
         let origin = {

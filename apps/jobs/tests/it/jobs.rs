@@ -47,7 +47,7 @@ impl Cluster {
             config.shares.insert("logs".into(), shared.parent().unwrap().into());
             config.engine.scratch = cluster.folder.path().join("scratch");
             configure(index, &mut config);
-            visible += usize::from(!config.shares.is_empty());
+            visible += usize::from(!config.shares.is_empty() || !config.allowed.is_empty());
             cluster.jobs.push(Jobs::start(&node, slot, config).await.unwrap());
             cluster.nodes.push(node);
         }
@@ -140,6 +140,33 @@ async fn a_sharer_that_has_left_is_named_until_it_is_forgotten() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_results_lost_copy_is_replaced() {
+    let cluster = Cluster::start(4, |index, config| {
+        config.shares.clear();
+        if index == 0 {
+            config.allowed.commands.clear();
+        }
+    })
+    .await;
+    let status = cluster.run(&count(Map::Words), &[cluster.write("words", "a a\n")]).await;
+    let result = status.result.as_ref().unwrap();
+    let has_it = |index: &usize| result.holders.contains(&cluster.id(*index));
+    let (holders, others): (Vec<_>, Vec<_>) = (1..4).partition(has_it);
+    cluster.jobs[holders[0]].shutdown().await;
+    cluster.nodes[holders[0]].shutdown().await;
+    let blobs = cluster.nodes[others[0]].blobs();
+    let is_copied = async || blobs.pins().iter().any(|pin| pin.id == result.collection.id());
+    until("a new copy", is_copied).await;
+
+    // A node that leaves doesn't count, and takes no copy.
+    let first = &cluster.jobs[holders[1]];
+    let last = &cluster.jobs[others[0]];
+    first.retire();
+    until("the hand-over", async || first.only_copies(DEADLINE).await.unwrap().is_empty()).await;
+    assert_eq!(last.only_copies(DEADLINE).await.unwrap(), [status.id]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_result_that_its_holders_have_lost_is_called_lost() {
     let cluster = Cluster::start(2, |_, _| {}).await;
     let status = cluster.run(&count(Map::Words), &[]).await;
@@ -188,7 +215,7 @@ async fn an_abandoned_upload_is_removed_but_not_the_users_own_blob() {
         jobs.stage(id, content.as_bytes()).await.unwrap();
     }
     assert!(matches!(jobs.cancel(id, None).await, Err(Error::NotFound(_))));
-    until("the removal", async || blobs.pins().is_empty() && blobs.list().len() < 2).await;
+    until("the removal", async || blobs.pins().len() == 1 && blobs.list().len() < 2).await;
     assert_eq!(blobs.list()[0].id, own);
 }
 

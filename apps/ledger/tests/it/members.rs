@@ -152,7 +152,7 @@ async fn an_only_validator_goes_on_from_its_backup_if_it_is_the_whole_mesh() {
     assert_eq!((member.key(), counted(&member).await), (key, 1));
     let blobs = member.node().blobs().store().clone();
     assert!(matches!(blobs.status(&blob), BlobStatus::Complete { .. }));
-    assert_eq!(blobs.pins().len(), 1);
+    assert_eq!(blobs.pins().len(), 2);
     count(&member).await;
     member.shutdown().await;
 }

@@ -12,6 +12,23 @@ use utoipa::ToSchema;
 
 pub use self::health::{ConcernKind, ReplicaConcern, ReplicaCondition, ReplicaHealth};
 
+/// Data that no other node is known to keep, so that it would be lost with this node's disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct OnlyCopy {
+    /// The data, in words for people.
+    pub what: String,
+    /// How to copy it, or to give it up.
+    pub advice: String,
+}
+
+impl OnlyCopy {
+    #[doc(hidden)]
+    pub fn new(what: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { what: what.into(), advice: advice.into() }
+    }
+}
+
 /// The health of a store, sharded map, broker, group, ledger or chain, as reported by its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Replication {

@@ -6,13 +6,17 @@
 use std::{
     any::Any,
     sync::{Arc, OnceLock, Weak},
+    time::Duration,
 };
 
 use aether_mesh::Node;
 use aether_node_api::{
     diagnosis::Finding,
     problem::Problem,
-    replication::kind::{Cluster, Kind},
+    replication::{
+        OnlyCopy,
+        kind::{Cluster, Kind},
+    },
 };
 use axum::{http::HeaderMap, response::Response};
 use futures::future::{BoxFuture, FutureExt as _, LocalBoxFuture, join_all};
@@ -51,6 +55,12 @@ pub trait Feature: Any + Send + Sync {
         async { Some(Vec::new()) }.boxed()
     }
 
+    /// Returns the data that no other node keeps, apart from the replicas in the feature's report.
+    /// A copy that isn't confirmed within the departure's patience doesn't count.
+    fn only_copies(&self, _departure: Departure) -> BoxFuture<'_, Vec<OnlyCopy>> {
+        async { Vec::new() }.boxed()
+    }
+
     /// Whether a change to this config key takes effect on [`reload`](Self::reload).
     fn reloads(&self, _key: &str) -> bool {
         false
@@ -86,6 +96,25 @@ pub enum StopStage {
     Drain,
     /// All requests have ended.
     Close,
+}
+
+/// Why a node is drained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    /// It will start again with its data folder.
+    Restart,
+    /// It leaves for good, so features hand over what they can.
+    Retirement,
+}
+
+impl Departure {
+    /// Returns how long other nodes get to confirm their copies.
+    pub const fn patience(self) -> Duration {
+        match self {
+            Self::Restart => Duration::from_secs(2),
+            Self::Retirement => Duration::from_secs(8),
+        }
+    }
 }
 
 /// A feature's current state.
@@ -222,6 +251,11 @@ impl Features {
     /// Collects the findings of all features.
     pub async fn diagnose(&self) -> Vec<Finding> {
         join_all(self.iter().map(Feature::diagnose)).await.concat()
+    }
+
+    /// Collects the only copies of all features.
+    pub async fn only_copies(&self, departure: Departure) -> Vec<OnlyCopy> {
+        join_all(self.iter().map(|feature| feature.only_copies(departure))).await.concat()
     }
 
     /// Runs one stage of a graceful shutdown on all features concurrently.

@@ -37,7 +37,8 @@ pub fn open<'a>(start: &'a mut Startup<'_>) -> Opening<'a, ()> {
         start.add(access::AccessFeature);
         start.add(topics::TopicsFeature::default());
         start.add(services::ServicesFeature);
-        start.add(blobs::BlobsFeature::new());
+        let blobs = blobs::BlobsFeature::open(start).await?;
+        start.add(blobs);
         Ok(())
     })
 }

@@ -2,6 +2,7 @@
 
 pub mod cli;
 pub(crate) mod commands;
+mod copies;
 mod doctor;
 pub(crate) mod map_commands;
 pub mod routes;
@@ -10,9 +11,9 @@ pub mod words;
 
 use aether_crdt::{AttachmentConfig, ClosedSpace, OpenError, Space, Spaces, proto::space::Genesis};
 use aether_mesh::Node;
-use aether_node_api::diagnosis::Finding;
+use aether_node_api::{diagnosis::Finding, replication::OnlyCopy};
 use aether_node_frame::{
-    feature::{Feature, Stored},
+    feature::{Departure, Feature, Stored},
     server::{self, Routes},
     settings::cluster::ClusterSettings,
 };
@@ -64,6 +65,10 @@ impl Feature for SpacesFeature {
             Some(all.map(stored).collect())
         }
         .boxed()
+    }
+
+    fn only_copies(&self, departure: Departure) -> BoxFuture<'_, Vec<OnlyCopy>> {
+        copies::only_here(&self.spaces, departure.patience()).boxed()
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {

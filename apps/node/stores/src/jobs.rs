@@ -13,9 +13,9 @@ mod routes;
 use std::{fs, io};
 
 use aether_jobs::{Config, Jobs};
-use aether_node_api::diagnosis::Finding;
+use aether_node_api::{diagnosis::Finding, replication::OnlyCopy};
 use aether_node_frame::{
-    feature::{Feature, Startup, StopStage},
+    feature::{Departure, Feature, Startup, StopStage},
     server::{self, Routes},
 };
 use aether_queue::BrokerSlot;
@@ -57,6 +57,29 @@ impl Feature for JobsFeature {
 
     fn diagnose(&self) -> BoxFuture<'_, Vec<Finding>> {
         doctor::diagnose(&self.jobs, &self.config).boxed()
+    }
+
+    fn only_copies(&self, departure: Departure) -> BoxFuture<'_, Vec<OnlyCopy>> {
+        let result = |job| {
+            let advice = format!(
+                "start another worker that allows the job's key, or run `aether job result {job} \
+                 --out PATH` and `aether job delete {job}`"
+            );
+            OnlyCopy::new(format!("the result of job {job}"), advice)
+        };
+        async move {
+            if departure == Departure::Retirement {
+                self.jobs.retire();
+            }
+            match self.jobs.only_copies(departure.patience()).await {
+                Ok(jobs) => jobs.into_iter().map(result).collect(),
+                Err(error) => {
+                    let what = "results of jobs, as far as this node knows";
+                    vec![OnlyCopy::new(what, error.to_string())]
+                }
+            }
+        }
+        .boxed()
     }
 
     fn stop(&self, stage: StopStage) -> BoxFuture<'_, ()> {

@@ -65,3 +65,34 @@ fn no_node_is_not_healthy() {
     let home = tempfile::tempdir().unwrap();
     failure(&output(aether(home.path()).arg("health")), 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_an_only_copy_may_not_go() {
+    let (a, b) = Node::pair("drain-copies").await;
+    std::fs::write(a.home.path().join("file"), "mine").unwrap();
+    let blob = ok(&a, "blob add file");
+    ok(&a, "space create notes");
+    ok(&a, "attachment put notes file file");
+    let map = ok(&a, "pmap create carts --replicas 1");
+    ok(&a, "pmap serve carts");
+    ok(&a, "pmap put carts key 7");
+    // A copy that may be evicted doesn't count.
+    ok(&b, &format!("blob get {blob}"));
+    let restart = run(&a, "drain");
+    assert_eq!(stdout(&restart).trim(), "this node may be restarted, but keep its data folder");
+    for what in [&blob, "space notes", "map carts"] {
+        assert!(stderr(&restart).contains(what), "{}", stderr(&restart));
+        until_held(&a, "--leave ", what).await;
+    }
+
+    ok(&b, &format!("blob pin {blob}"));
+    ok(&b, &format!("space join {}", ok(&a, "space ticket notes")));
+    ok(&b, &format!("pmap join {}", ok(&a, &format!("pmap ticket {map}"))));
+    ok(&b, "pmap serve carts");
+    assert_eq!(ok(&a, "drain --leave --timeout 100s"), "this node may be stopped");
+    // Nor does the copy of a node that leaves.
+    assert!(stderr(&run(&b, "drain")).contains(&blob));
+    drop(a);
+    assert_eq!(ok(&b, "pmap get carts key"), "7");
+    ok(&b, "attachment get notes file copy");
+}

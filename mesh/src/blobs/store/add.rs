@@ -16,8 +16,8 @@ use super::{
     index::Reservation,
 };
 
-/// A guard for newly added content, which stays in use while the guard exists. To prevent eviction,
-/// pin the blob before dropping the guard.
+/// A guard for newly added content, which stays in use while the guard exists. Afterwards only a
+/// pin prevents its eviction, such as the one that [`Blobs`](crate::Blobs) sets.
 #[derive(Debug)]
 pub struct Added {
     in_use: BlobGuard,

@@ -242,7 +242,10 @@ pub enum RemoveError {
     #[error("blob not found locally")]
     Absent,
     /// The blob is pinned, directly or through a collection.
-    #[error("the blob is pinned, directly or through a collection: unpin it first")]
+    #[error(
+        "the blob is pinned, directly or through a collection: unpin it first, or remove the \
+         folder that it was added with"
+    )]
     Pinned,
     /// The blob is being read, written or served.
     #[error("the blob is in use: try again later")]

@@ -3,6 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `FORMAT` | `aether blobs 1` and a line feed |
+//! | `ADDED` | empty: see [`keeping`](super::keeping) |
 //! | `lock` | locked (flock) while the store is open |
 //! | `blobs/ID` | a complete blob: its content, then its outboard; the length determines the size |
 //! | `blobs/ID.part` | content of a partial blob, with holes |

@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    mem,
+    io, mem,
     sync::{Arc, MutexGuard, PoisonError},
 };
 
@@ -221,6 +221,18 @@ impl Index {
         self.used += needed;
         self.kept += needed;
         Ok(trash)
+    }
+
+    /// Checks that eviction can make room for `needed` bytes beside the disk's reserve.
+    pub(super) fn check_reserve(&self, needed: u64, folder: &Folder) -> Result<(), FileError> {
+        let room = folder.free_space().saturating_add(self.used - self.kept);
+        if room.saturating_sub(needed) >= self.reserve {
+            return Ok(());
+        }
+        let why =
+            format!("its last {} MiB are reserved for the node's database", self.reserve >> 20);
+        let source = io::Error::new(io::ErrorKind::StorageFull, why);
+        Err(FileError { path: folder.path().to_owned(), source })
     }
 
     pub(super) fn unreserve(&mut self, reserved: u64) {

@@ -98,7 +98,9 @@ impl NewBlob {
         }
         let needed = on_disk(size + tree::outboard_len(size));
         if needed > self.reservation.remaining() {
-            self.reservation.grow(needed - self.reservation.remaining())?;
+            let more = needed - self.reservation.remaining();
+            self.store.check_reserve(more)?;
+            self.reservation.grow(more)?;
         }
         let written = match self.has_failed {
             true => Err(io::Error::other("an earlier write failed")),

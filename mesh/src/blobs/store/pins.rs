@@ -76,7 +76,7 @@ fn parse(file: &str) -> Option<Pin> {
     parts.next().is_none().then_some(pin)
 }
 
-fn path(folder: &Folder, id: &BlobId, name: &str, reach: PinScope) -> PathBuf {
+pub(super) fn path(folder: &Folder, id: &BlobId, name: &str, reach: PinScope) -> PathBuf {
     folder.pins().join(format!("{id}.{name}.{}", reach.suffix()))
 }
 

@@ -352,7 +352,7 @@ impl<'a> Run<'a> {
         match &groups[..] {
             [] => Ok(()),
             [whole] if tree::groups(self.size) == 1 => {
-                let store = BlobStore { inner: self.in_use.store.clone() };
+                let store = BlobStore { inner: self.in_use.store.clone(), spares_reserve: false };
                 Ok(store.install_bytes(self.in_use, whole, self.reservation)?)
             }
             _ => self.in_use.store_groups(self.size, self.first, &groups, &pairs, self.reservation),

@@ -3,7 +3,7 @@
 use reqwest::Method;
 
 use super::{
-    ReplicaHealth, Replication,
+    OnlyCopy, ReplicaHealth, Replication,
     kind::{Cluster, Selector},
 };
 use crate::client::{Client, ClientError, Query, TIMEOUT};
@@ -18,6 +18,20 @@ impl Client {
     /// earlier release answers with 404.
     pub async fn replica_health(&self) -> Result<Vec<ReplicaHealth>, ClientError> {
         let request = self.request(Method::GET, &["replication", "health"], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Returns the blobs, spaces, partitioned maps and results of jobs that only this node keeps. A
+    /// node of an earlier release answers with 404.
+    pub async fn only_copies(&self) -> Result<Vec<OnlyCopy>, ClientError> {
+        let request = self.request(Method::GET, &["replication", "only-copies"], &[])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Like [`only_copies`](Self::only_copies), for a node that leaves for good. It hands over what
+    /// it can, and until it restarts, its blobs and results don't count as copies for other nodes.
+    pub async fn hand_over(&self) -> Result<Vec<OnlyCopy>, ClientError> {
+        let request = self.request(Method::POST, &["replication", "hand-over"], &[])?;
         self.json(request.timeout(TIMEOUT)).await
     }
 

@@ -7,11 +7,11 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub enum Blob {
-    /// Add a file or folder from the node's machine, and print its id
+    /// Add a file or folder from the node's machine, and print its id; it stays until removed
     Add {
         /// The file or folder; `-` is stdin
         path: PathBuf,
-        /// Protect the blob from eviction with a pin of this name
+        /// Also protect the blob from removal, with a pin of this name
         #[arg(long, value_name = "NAME")]
         pin: Option<String>,
         #[command(flatten)]
@@ -74,7 +74,7 @@ pub enum Blob {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Remove a blob that is neither in use nor pinned
+    /// Remove a blob that isn't in use, and has no pin except `added`
     Remove {
         /// The blob's id
         #[arg(value_parser = hex_id)]

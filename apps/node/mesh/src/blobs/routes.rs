@@ -286,7 +286,7 @@ async fn export(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes a blob that is neither in use nor pinned.
+/// Removes a blob that isn't in use, and has no pin except `added`.
 #[utoipa::path(delete, path = "/v1/blobs/{id}",
     params(("id" = String, Path, description = "The blob's id.")),
     responses(

@@ -48,6 +48,8 @@ pub(super) fn table() -> Routes {
         .reader(routes!(member_events))
         .reader(routes!(replication::list))
         .reader(routes!(replication::health))
+        .reader(routes!(replication::only_copies))
+        .admin(routes!(replication::hand_over))
         .admin(routes!(dial))
         .admin(routes!(replication::namesakes))
         .public(routes!(openapi::document))

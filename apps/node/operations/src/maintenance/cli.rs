@@ -34,7 +34,7 @@ pub enum Config {
 
 #[derive(Debug, Args)]
 pub struct Drain {
-    /// First leave every store, sharded map and broker for good, as before scaling down
+    /// Leave every store, map and broker for good, and wait until no data is only on this node
     #[arg(long)]
     pub(super) leave: bool,
     /// How long to wait before exiting with 4

@@ -9,7 +9,7 @@ use aether_node_api::{
     client::ClientError,
     groups::{Group, GroupMembers},
     replication::{
-        ReplicaCondition, ReplicaHealth, Replication, ReplicationKind, ReplicationState,
+        OnlyCopy, ReplicaCondition, ReplicaHealth, Replication, ReplicationKind, ReplicationState,
         kind::{Cluster, Kind, Membership},
     },
 };
@@ -59,13 +59,24 @@ pub(crate) async fn drain(
     let waited = tokio::time::timeout(args.timeout, poll).await;
     let late = || format!("timed out after {:?} waiting for {}", args.timeout, awaited.join("; "));
     waited.map_err(|_| TimedOut(late()))??;
-    drain.last_copies.iter().for_each(|why| output::note(&output::sanitize(why)));
     if args.leave {
         drain.warn_of_seats().await?;
+    } else {
+        for OnlyCopy { what, .. } in drain.only_copies().await? {
+            drain.last_copies.push(format!("this node has the only copy of {what}"));
+        }
     }
+    Ok(show(common, &drain.last_copies)?)
+}
+
+fn show(common: &Common, last_copies: &[String]) -> std::io::Result<()> {
+    last_copies.iter().for_each(|why| output::note(&output::sanitize(why)));
     match common.output {
-        Output::Json => Ok(output::json(&serde_json::json!({ "may_stop": true }))?),
-        Output::Table => Ok(output::line("this node may be stopped")?),
+        Output::Json => {
+            output::json(&serde_json::json!({ "may_stop": true, "only_copies": last_copies }))
+        }
+        Output::Table if last_copies.is_empty() => output::line("this node may be stopped"),
+        Output::Table => output::line("this node may be restarted, but keep its data folder"),
     }
 }
 
@@ -95,7 +106,23 @@ impl Draining<'_> {
             obstacles.extend(why.map(|why| output::sanitize(&format!("{name}: {why}"))));
         }
         obstacles.extend(self.of_sites().await?.iter().map(|why| output::sanitize(why)));
+        if self.leaves && obstacles.is_empty() {
+            for OnlyCopy { what, advice, .. } in self.only_copies().await? {
+                obstacles.push(output::sanitize(&format!("another copy of {what}: {advice}")));
+            }
+        }
         Ok(obstacles)
+    }
+
+    async fn only_copies(&self) -> anyhow::Result<Vec<OnlyCopy>> {
+        let client = &self.node.client;
+        match if self.leaves { client.hand_over().await } else { client.only_copies().await } {
+            Err(ClientError::Refused(problem)) if problem.status == 404 => {
+                let what = "blobs, spaces or results, for all that its earlier release can tell";
+                Ok(vec![OnlyCopy::new(what, "upgrade the node first")])
+            }
+            only => self.node.explain(only),
+        }
     }
 
     async fn of_sites(&self) -> anyhow::Result<Vec<String>> {

@@ -15,7 +15,7 @@ impl Groups {
     /// Stores an archive, and pins it until the group has started, which may take days.
     pub(super) async fn pin_archive(&self, archive: &Archive) -> Result<BlobId, GroupsError> {
         let blobs = self.0.node.blobs();
-        let added = blobs.add_bytes(archive.encode()).await;
+        let added = blobs.as_cache().add_bytes(archive.encode()).await;
         let id = added.map_err(|error| GroupsError::Archive { why: error_chain(&error) })?.id();
         let pinned = blobs.pin(id, PIN, PinScope::Blob).await;
         pinned.map_err(|error| GroupsError::Archive { why: error_chain(&error) })?;

@@ -1,6 +1,9 @@
 //! Blob uploads.
 
-use aether_mesh::blobs::{Added, Collection, Entry, PinScope};
+use aether_mesh::{
+    Blobs,
+    blobs::{ADDED_PIN, Added, Collection, Entry, PinScope},
+};
 use aether_node_api::{
     blobs::{BlobFile, BlobForm, BlobUploaded},
     problem::Problem,
@@ -53,10 +56,10 @@ pub(super) async fn add(
 ) -> Result<Json<BlobUploaded>, Problem> {
     let _permit = api.transfer_permit().await?;
     let blobs = api.node().blobs();
-    // Holding the `Added` values prevents eviction until the blobs are pinned.
+    // Holding the `Added` values prevents eviction until a form's files are pinned.
     let (added, files) = match Form::from_body(&headers, &mut body)? {
-        Some(form) => store_form(&api, form).await?,
-        None => (store_body(&api, &mut body.into_data_stream()).await?, Vec::new()),
+        Some(form) => store_form(&blobs, form).await?,
+        None => (store_body(&blobs, &mut body.into_data_stream()).await?, Vec::new()),
     };
     if let Some(pin) = pin {
         let reach = if files.is_empty() { PinScope::Blob } else { PinScope::Collection };
@@ -78,15 +81,19 @@ pub(super) async fn add(
 }
 
 /// Stores a form. Returns its only file, or a collection along with its files by name.
-async fn store_form(api: &Api, mut form: Form) -> Result<(Added, Vec<(String, Added)>), Problem> {
+async fn store_form(
+    blobs: &Blobs,
+    mut form: Form,
+) -> Result<(Added, Vec<(String, Added)>), Problem> {
+    let cache = blobs.as_cache();
     let mut files = Vec::new();
     while let Some(mut file) = form.next_file().await? {
         let name = file.file_name().unwrap_or("file").to_owned();
-        files.push((name, store_body(api, &mut file).await?));
+        files.push((name, store_body(&cache, &mut file).await?));
     }
     if files.len() < 2 {
         let (_, only) = files.pop().ok_or_else(no_file)?;
-        return Ok((only, files));
+        return Ok((blobs.keep(only).await.map_err(refused)?, files));
     }
     let mut folder = Collection::new();
     for (name, added) in &files {
@@ -94,17 +101,17 @@ async fn store_form(api: &Api, mut form: Form) -> Result<(Added, Vec<(String, Ad
         folder.insert(name, entry).map_err(refused)?;
     }
     let encoded = folder.encode().map_err(refused)?;
-    let added = api.node().blobs().add_bytes(encoded).await.map_err(refused)?;
+    let added = blobs.add_bytes(encoded).await.map_err(refused)?;
+    blobs.pin(added.id(), ADDED_PIN, PinScope::Collection).await.map_err(refused)?;
     Ok((added, files))
 }
 
-async fn store_body<S, E>(api: &Api, body: &mut S) -> Result<Added, Problem>
+async fn store_body<S, E>(blobs: &Blobs, body: &mut S) -> Result<Added, Problem>
 where
     S: Stream<Item = Result<Bytes, E>> + Unpin,
     E: Into<BoxError>,
 {
     let (reader, feeding) = BodyReader::new(body);
-    let blobs = api.node().blobs();
     let (fed, added) = tokio::join!(feeding, blobs.add_reader(reader));
     fed?;
     added.map_err(refused)

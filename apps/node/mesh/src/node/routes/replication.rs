@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use aether_mesh::{Multiaddr, PeerId};
 use aether_node_api::{
     problem::Problem,
-    replication::{ReplicaHealth, Replication, ReplicationKind, kind::Cluster},
+    replication::{OnlyCopy, ReplicaHealth, Replication, ReplicationKind, kind::Cluster},
 };
-use aether_node_frame::replication::{self, Subject};
+use aether_node_frame::{
+    feature::Departure,
+    replication::{self, Subject},
+};
 use axum::{
     Json,
     extract::{Query, State},
@@ -104,4 +107,23 @@ pub(super) async fn namesakes(
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
     };
     replication::namesakes(api.node(), Cluster { kind, name: &name }).await.map(Json)
+}
+
+/// Lists the blobs, spaces, partitioned maps and results of jobs that no other node is known to
+/// keep. Other nodes get two seconds to confirm their copies.
+#[utoipa::path(get, path = "/v1/replication/only-copies", operation_id = "listOnlyCopies",
+    responses((status = 200, body = Vec<OnlyCopy>)))]
+pub(super) async fn only_copies(State(api): State<Api>) -> Result<Json<Vec<OnlyCopy>>, Problem> {
+    let _permit = api.work_permit().await?;
+    Ok(Json(api.features.only_copies(Departure::Restart).await))
+}
+
+/// Prepares the node to leave for good: it hands over the results of jobs and its part of each
+/// partitioned map. Until it restarts, its blobs and results don't count as copies for other nodes.
+/// Responds with what would still be lost; repeat the request until that is nothing.
+#[utoipa::path(post, path = "/v1/replication/hand-over", operation_id = "handOver",
+    responses((status = 200, body = Vec<OnlyCopy>)))]
+pub(super) async fn hand_over(State(api): State<Api>) -> Result<Json<Vec<OnlyCopy>>, Problem> {
+    let _permit = api.work_permit().await?;
+    Ok(Json(api.features.only_copies(Departure::Retirement).await))
 }
