@@ -10,6 +10,7 @@ mod journal;
 mod log;
 mod reload;
 mod run;
+mod secrets;
 #[cfg(test)]
 mod tests;
 
@@ -108,6 +109,8 @@ Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 3 node unr
 4 timed out, 5 `aether doctor` found a problem, 130 interrupted (the command may have taken effect).
 
 Sizes and times take units, as in 8GiB and 30s. A limit or timeout of 0 never means no limit.
+
+A ticket, invite, code or token may be given as - for stdin, or as @FILE.
 
 Settings come from defaults, then the config file, then variables such as
 AETHER_NETWORK__SEEDS, then flags. A later source overrides an earlier one, and replaces lists
@@ -294,10 +297,7 @@ fn command_line() -> clap::Command {
 
 /// Runs the program.
 pub fn main() -> ExitCode {
-    let Cli { mut common, command } = Cli::from_arg_matches_mut(&mut command_line().get_matches())
-        .unwrap_or_else(|error| error.exit());
-    common.sections = SECTIONS;
-    match dispatch(&common, command) {
+    match parse().and_then(|Cli { common, command }| dispatch(&common, command)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if exit::is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -305,6 +305,16 @@ pub fn main() -> ExitCode {
             exit::exit_code(&error)
         }
     }
+}
+
+/// Reads the command line, and exits if it is invalid or asks for help.
+fn parse() -> anyhow::Result<Cli> {
+    let tree = command_line();
+    let arguments = secrets::arguments(&tree)?;
+    let parsed = Cli::from_arg_matches_mut(&mut tree.get_matches_from(arguments));
+    let mut cli = parsed.unwrap_or_else(|error| error.exit());
+    cli.common.sections = SECTIONS;
+    Ok(cli)
 }
 
 fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {

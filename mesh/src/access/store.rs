@@ -9,7 +9,7 @@
 //! holds the members seen so far, by key.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read as _},
     path::{Path, PathBuf},
 };
@@ -52,7 +52,7 @@ pub fn remembered(data: &Path) -> Result<Option<Membership>, MembershipFileError
 pub(crate) fn save(data: &Path, membership: &Membership) -> Result<(), MembershipFileError> {
     let path = membership_file(data);
     let text = format!("{}\n", membership.to_text());
-    let result = fs::create_dir_all(data)
+    let result = files::create_private_dir(data)
         .and_then(|()| files::replace(&path, text.as_bytes(), Readers::Owner));
     result.map_err(|source| MembershipFileError::Io { path, source })
 }

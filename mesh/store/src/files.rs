@@ -9,7 +9,7 @@ mod atomic;
 mod system;
 
 use std::{
-    fs::File,
+    fs::{File, OpenOptions},
     io::{self, Write as _},
     path::Path,
 };
@@ -39,10 +39,25 @@ pub fn parent(path: &Path) -> &Path {
 
 /// Creates a temporary folder that other users can't read. On Windows, the location is per user.
 pub fn temporary_dir(prefix: &str) -> io::Result<TempDir> {
+    temporary_dir_in(&std::env::temp_dir(), prefix)
+}
+
+/// Like [`temporary_dir`], in a given folder. On Windows, it has that folder's readers.
+pub fn temporary_dir_in(parent: &Path, prefix: &str) -> io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     #[cfg(unix)]
     builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-    builder.prefix(prefix).tempdir()
+    builder.prefix(prefix).tempdir_in(parent)
+}
+
+/// Returns options with which a new file is its owner's alone. On Windows, it has its folder's
+/// readers.
+pub fn private_options() -> OpenOptions {
+    #[cfg_attr(windows, expect(unused_mut, reason = "Windows has no modes"))]
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
 }
 
 /// Refuses a name that no file can have. On Windows, `NUL` names a device in every folder.
@@ -56,10 +71,10 @@ pub fn check_name(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates one of several files with different names in a new folder. Fails if the file system
-/// takes two of the names for one, as those of macOS and Windows do with `a` and `A`.
+/// Creates one of several private files with different names in a new folder. Fails if the file
+/// system takes two names for one, as those of macOS and Windows do with `a` and `A`.
 pub fn create_distinct(path: &Path) -> io::Result<File> {
-    File::create_new(path).map_err(|error| match error.kind() {
+    private_options().read(true).write(true).create_new(true).open(path).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => io::Error::new(
             error.kind(),
             "another file's name differs from it only in case or in the encoding of accents: use a \

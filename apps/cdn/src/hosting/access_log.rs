@@ -96,7 +96,7 @@ struct LogFile {
 impl LogFile {
     fn open(path: PathBuf, mut reopen: watch::Receiver<()>) -> io::Result<Self> {
         reopen.mark_unchanged();
-        let file = File::options().create(true).append(true).open(&path)?;
+        let file = aether_store::files::private_options().create(true).append(true).open(&path)?;
         Ok(Self { path, file, opened: instant(), reopen })
     }
 }

@@ -6,6 +6,7 @@
 
 use std::{fs, io};
 
+use aether_store::files::temporary_dir_in;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -49,7 +50,7 @@ impl Mapper {
         let mut files = Vec::new();
         let write_files = || -> io::Result<TempDir> {
             fs::create_dir_all(&engine.scratch)?;
-            let folder = TempDir::new_in(&engine.scratch)?;
+            let folder = temporary_dir_in(&engine.scratch, "pipeline-")?;
             for (name, text) in &pipeline.files {
                 let path = folder.path().join(name);
                 fs::write(&path, text)?;

@@ -15,8 +15,6 @@ pub(super) struct NodeFlags {
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// Join a closed mesh with this invite or membership (access.invite)
-    ///
-    /// Other users of this machine can see flags: prefer AETHER_ACCESS__INVITE or the config file.
     #[arg(long, value_name = "TOKEN")]
     invite: Option<String>,
     /// Folder with an admin key, used to renew the members of a closed mesh (access.admin)

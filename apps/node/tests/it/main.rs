@@ -43,6 +43,7 @@ mod reference;
 mod released;
 mod repair;
 mod run;
+mod secrets;
 mod secured;
 mod services;
 mod settings;

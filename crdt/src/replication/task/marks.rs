@@ -2,8 +2,6 @@
 //! upgrade check` can't read the store of a running node, so each has a file in `kept-spaces`, with
 //! its id.
 
-use std::fs;
-
 use aether_store::files::{self, Readers};
 
 use super::Driver;
@@ -24,7 +22,8 @@ impl Driver {
         let path = data.join("kept-spaces").join(&id);
         let write = || files::replace(&path, id.as_bytes(), Readers::Default);
         if !path.exists()
-            && let Err(error) = fs::create_dir_all(files::parent(&path)).and_then(|()| write())
+            && let Err(error) =
+                files::create_private_dir(files::parent(&path)).and_then(|()| write())
         {
             tracing::warn!(
                 "failed to write {}: {error}; `aether upgrade check` may be wrong about this space \

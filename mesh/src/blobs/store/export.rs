@@ -1,14 +1,15 @@
 //! Exporting verified content to the user's files.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
 use aether_core::BlobId;
 use aether_store::files::{
-    AtomicFile, Readers, create_distinct, is_file_name, parent, rename, sync_dir,
+    AtomicFile, Readers, create_distinct, create_private_dir, is_file_name, parent, rename,
+    sync_dir, temporary_dir_in,
 };
 
 use super::{
@@ -23,8 +24,8 @@ use super::{
 const TEMP_PREFIX: &str = ".aether-export-";
 
 impl BlobStore {
-    /// Writes a blob to a file, replacing any existing one. The file is renamed into place only
-    /// once it is fully verified and synced.
+    /// Writes a blob to a private file, replacing any existing one. The file is renamed into place
+    /// only once it is fully verified and synced.
     ///
     /// `progress` receives the number of bytes written so far.
     pub fn export(
@@ -34,7 +35,7 @@ impl BlobStore {
         progress: Progress<'_>,
     ) -> Result<(), ExportError> {
         let mut reader = self.reader(id)?;
-        let new = AtomicFile::create(path, Readers::Default);
+        let new = AtomicFile::create(path, Readers::Owner);
         let new = new.map_err(FileError::at(parent(path).to_owned()))?;
         write_out(&mut reader, new.as_file(), path, progress)?;
         Ok(new.commit().map_err(FileError::at(path.to_owned()))?)
@@ -59,10 +60,9 @@ impl BlobStore {
     ) -> Result<(), ExportError> {
         let collection = self.collection(id)?;
         let parent = parent(path);
-        let mut builder = tempfile::Builder::new();
-        let builder = builder.prefix(TEMP_PREFIX);
         // The folder is new, so it only contains entries created here.
-        let new = builder.tempdir_in(parent).map_err(FileError::at(parent.to_owned()))?;
+        let new =
+            temporary_dir_in(parent, TEMP_PREFIX).map_err(FileError::at(parent.to_owned()))?;
         let mut done = 0;
         let mut folders = vec![new.path().to_owned()];
         for (name, entry) in collection.iter() {
@@ -142,10 +142,9 @@ fn write_out(
 fn create_parents(root: &Path, name: &str, made: &mut Vec<PathBuf>) -> Result<(), FileError> {
     for (end, _) in name.match_indices('/') {
         let folder = root.join(&name[..end]);
-        match fs::create_dir(&folder) {
-            Ok(()) => made.push(folder),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(FileError::at(folder)(error)),
+        if !folder.exists() {
+            create_private_dir(&folder).map_err(FileError::at(folder.clone()))?;
+            made.push(folder);
         }
     }
     Ok(())

@@ -54,9 +54,9 @@ impl AtomicFile {
     }
 
     /// Like [`create`](Self::create), with the permissions that `target` has now. If there is no
-    /// such file, the readers are the [default](Readers::Default) ones.
+    /// such file, only the [owner](Readers::Owner) may read it.
     pub fn keeping_permissions(target: &Path) -> io::Result<Self> {
-        let Ok(old) = fs::metadata(target) else { return Self::create(target, Readers::Default) };
+        let Ok(old) = fs::metadata(target) else { return Self::create(target, Readers::Owner) };
         // Nobody else may open the file before it has its mode. On Windows, setting permissions
         // wouldn't lift that restriction again.
         let new = Self::create(target, if cfg!(unix) { Readers::Owner } else { Readers::Default })?;

@@ -49,7 +49,7 @@ impl Folder {
     pub(super) fn write(&self, file: &str, text: String) {
         let path = self.path.join(file);
         let whole = self.title(file) + &text;
-        let written = std::fs::create_dir_all(&self.path)
+        let written = aether_store::files::create_private_dir(&self.path)
             .and_then(|()| replace(&path, whole.as_bytes(), Readers::Owner));
         let was_unsaved = self.unsaved().remove(file).is_some();
         if let Err(error) = written {

@@ -21,7 +21,7 @@ impl DevFolder {
         let folder = match common.data.clone() {
             Some(path) => Self { path, temporary: None },
             None => {
-                let folder = tempfile::Builder::new().prefix("aether-dev-").tempdir()?;
+                let folder = aether_store::files::temporary_dir("aether-dev-")?;
                 Self { path: folder.path().to_owned(), temporary: Some(folder) }
             }
         };

@@ -63,7 +63,7 @@ pub(super) async fn set(data: &Path, Mark(folder): Mark, group: Hash, title: Opt
     let path = data.join(folder).join(group.to_string());
     let update = move || match title {
         Some(title) if !path.exists() => {
-            fs::create_dir_all(files::parent(&path))?;
+            files::create_private_dir(files::parent(&path))?;
             files::replace(&path, title.as_bytes(), Readers::Default)
         }
         None if path.exists() => fs::remove_file(&path),

@@ -1,15 +1,26 @@
 //! Signals, the shell, users and their folders, on Linux and macOS.
 
 use std::{
-    env, fs, io,
-    os::unix::{
-        fs::{MetadataExt as _, lchown},
-        net::{SocketAddr, UnixDatagram},
+    env,
+    ffi::OsString,
+    fs,
+    io::{self, Write as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            fs::{MetadataExt as _, lchown},
+            net::{SocketAddr, UnixDatagram},
+            process::CommandExt as _,
+        },
     },
     path::{Path, PathBuf},
 };
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::{
+    fs::{OFlags, fcntl_setfl},
+    io::{FdFlags, fcntl_setfd},
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+};
 use tokio::{
     process::Command,
     signal::unix::{Signal, SignalKind, signal},
@@ -159,4 +170,28 @@ pub fn give(path: &Path, like: &fs::Metadata) -> io::Result<()> {
         fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), like))?;
     }
     lchown(path, Some(like.uid()), Some(like.gid()))
+}
+
+/// Replaces this process by a new run of the program, which can read each text from a pipe.
+/// `arguments` gets the pipes' file names, and returns the whole command line.
+pub fn restart_with_pipes(
+    texts: &[&str],
+    arguments: impl FnOnce(&[String]) -> Vec<OsString>,
+) -> io::Result<()> {
+    let mut pipes = Vec::new();
+    let mut names = Vec::new();
+    for text in texts {
+        let (reader, mut writer) = io::pipe()?;
+        // Nobody reads yet, so a text that doesn't fit must fail.
+        fcntl_setfl(&writer, OFlags::NONBLOCK)?;
+        writer.write_all(text.as_bytes())?;
+        fcntl_setfd(&reader, FdFlags::empty())?;
+        let name = format!("/dev/fd/{}", reader.as_raw_fd());
+        fs::File::open(&name)?;
+        names.push(name);
+        pipes.push(reader);
+    }
+    let arguments = arguments(&names);
+    let mut program = std::process::Command::new(env::current_exe()?);
+    Err(program.arg0(&arguments[0]).args(&arguments[1..]).exec())
 }

@@ -94,3 +94,11 @@ pub fn config_home() -> Option<PathBuf> {
 pub fn data_home() -> Option<PathBuf> {
     env::var_os("LOCALAPPDATA").map(PathBuf::from)
 }
+
+/// Does nothing, since Windows shows a command line only to its user and to administrators.
+pub fn restart_with_pipes(
+    _texts: &[&str],
+    _arguments: impl FnOnce(&[String]) -> Vec<std::ffi::OsString>,
+) -> io::Result<()> {
+    Ok(())
+}

@@ -18,8 +18,6 @@ pub struct Remote {
     #[arg(display_order = LAST)]
     pub api: Option<String>,
     /// API token, as printed by `aether api token` [default: from api.json]
-    ///
-    /// Other users of this machine can see flags: prefer AETHER_TOKEN.
     #[arg(long, value_name = "TOKEN", env = "AETHER_TOKEN", hide_env_values = true)]
     #[arg(display_order = LAST)]
     token: Option<Secret>,

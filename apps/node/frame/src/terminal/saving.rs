@@ -94,14 +94,14 @@ pub fn is_taken(given: &Path) -> bool {
     }
 }
 
-/// Starts a file that replaces `given`, or the file that `given` links to. Unless it is only for
-/// its owner, it keeps that file's permissions. A pipe or a device is opened instead.
+/// Starts a file for its owner alone. It may replace `given`, or the file that `given` links to,
+/// and with [`Readers::Default`] then keeps its permissions. A pipe or a device is opened instead.
 pub fn save_as(given: &Path, readers: Readers) -> io::Result<Destination> {
     if is_stream(given) {
         return open_stream(given).map(Destination::Stream);
     }
     let new = match readers {
-        _ if !given.exists() => AtomicFile::create(given, readers),
+        _ if !given.exists() => AtomicFile::create(given, Readers::Owner),
         _ if !given.is_file() => Err(not_a_file()),
         Readers::Default => AtomicFile::keeping_permissions(&given.canonicalize()?),
         readers => AtomicFile::create(&given.canonicalize()?, readers),

@@ -18,8 +18,7 @@ pub(crate) fn read(data: &Path) -> Option<Vec<Stored>> {
 }
 
 pub(super) fn write(data: &Path, stored: &[Stored]) -> io::Result<()> {
-    // Everyone who can enter the data folder may read it, because a repair may write it as root.
-    files::replace(&data.join(FILE), &serde_json::to_vec(stored)?, Readers::Default)
+    files::replace(&data.join(FILE), &serde_json::to_vec(stored)?, Readers::Owner)
 }
 
 /// Keeps the file current with the features that are open, until the node is told to stop.

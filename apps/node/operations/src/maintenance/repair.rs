@@ -159,6 +159,9 @@ pub fn repair(common: &Common, kinds: &[&'static Kind], is_dry: bool) -> anyhow:
     if report.has_inventory {
         let written = inventory::write(&data, &report.losses.kept);
         written.with_context(|| format!("repaired, but failed to update {}", inventory::FILE))?;
+        // Root may have written it.
+        #[cfg(unix)]
+        system::give(&data.join(inventory::FILE), &fs::metadata(&old)?)?;
     }
     Ok(())
 }

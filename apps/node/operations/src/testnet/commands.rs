@@ -178,7 +178,11 @@ async fn detach(folder: &Folder, shape: Shape) -> anyhow::Result<()> {
     command.args(["testnet", "supervise", "--dir"]).arg(folder.path());
     command.args(shape.nodes.map(|nodes| format!("--nodes={nodes}")));
     command.args(shape.port.map(|port| format!("--port={port}")));
-    let log = File::create(folder.supervisor_log())?;
+    let log = aether_store::files::private_options()
+        .create(true)
+        .write(true)
+        .truncate(true)
+        .open(folder.supervisor_log())?;
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     let mut supervisor =
         aether_process::spawn_detached(&mut command).context("can't start the testnet")?;

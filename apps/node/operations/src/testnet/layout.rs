@@ -389,7 +389,8 @@ impl Folder {
             fs::create_dir(&logs)?;
             fs::write(logs.join("access.log"), access_log::sample(node))?;
         }
-        fs::write(self.config(node), manifest.settings(node, job_settings(&logs)))?;
+        let settings = manifest.settings(node, job_settings(&logs));
+        files::replace(&self.config(node), settings.as_bytes(), Readers::Owner)?;
         dev::write_keys(&self.data(node), &ACCOUNTS)
     }
 

@@ -292,7 +292,7 @@ impl Supervisor {
             }
         }
         command.env(SUPERVISED, self.folder.path());
-        let log = File::options().create(true).append(true).open(self.folder.log(node))?;
+        let log = files::private_options().create(true).append(true).open(self.folder.log(node))?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
         let group = ProcessGroup::spawn(&mut command);
         let mut group = group.with_context(|| format!("can't start node {node}"))?;

@@ -15,7 +15,7 @@ use clap::{Arg, ArgMatches, Command};
 use super::kinds;
 use crate::{
     config::KEYS,
-    program::{SECTIONS, command_line},
+    program::{SECTIONS, command_line, secrets::is_secret},
 };
 
 /// Returns a command and all below it, each with the words that lead to it.
@@ -91,6 +91,31 @@ fn every_argument_takes_the_spellings_of_its_kind() {
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn every_argument_that_may_be_a_secret_is_hidden() {
+    // These only mention a secret, or ask for one to be made.
+    let harmless: [&str; 0] = [];
+    let root = command_line();
+    let mut shown = Vec::new();
+    for (path, command) in walk(&root, &[]) {
+        for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values()) {
+            let name = format!("{} {}", path.join(" "), arg.get_id());
+            let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+            let text = format!("{} {help}", arg.get_id()).to_lowercase();
+            let words =
+                ["ticket", "invite", "token", "secret", "passw", "passphrase", "membership"];
+            if arg.get_value_parser().type_id() != TypeId::of::<PathBuf>()
+                && words.iter().any(|word| text.contains(word))
+                && !is_secret(command.get_name(), arg)
+                && !harmless.contains(&name.as_str())
+            {
+                shown.push(format!("{name}: {help}"));
+            }
+        }
+    }
+    assert!(shown.is_empty(), "give these a secret's value name:\n{}", shown.join("\n"));
 }
 
 /// Loads one setting from a variable, beside those that others require.

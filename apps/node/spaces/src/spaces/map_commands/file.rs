@@ -273,7 +273,7 @@ pub(super) async fn export(common: &Common, args: &ExportArgs) -> anyhow::Result
     if fs::symlink_metadata(file).is_ok() {
         bail!(there());
     }
-    let new = AtomicFile::create(file, Readers::Default).with_context(there)?;
+    let new = AtomicFile::create(file, Readers::Owner).with_context(there)?;
     let out = Box::new(BufWriter::new(new.as_file().try_clone()?));
     let done = write(&node, place, out, format, *table).await?;
     new.commit_new().with_context(there)?;

@@ -102,7 +102,7 @@ impl Place {
                 return Ok(new.commit()?);
             }
             let pending = PendingFolder::beside(path)?;
-            fs::create_dir(pending.path())?;
+            files::create_private_dir(&pending.path())?;
             for number in 0..parts {
                 part(number, create(&pending.path().join(format!("part-{number:05}")))?).await?;
             }
@@ -126,10 +126,7 @@ struct PendingFolder(TempDir);
 
 impl PendingFolder {
     fn beside(path: &Path) -> io::Result<Self> {
-        let mut builder = tempfile::Builder::new();
-        #[cfg(unix)]
-        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-        builder.prefix(".aether-result-").tempdir_in(files::parent(path)).map(Self)
+        files::temporary_dir_in(files::parent(path), ".aether-result-").map(Self)
     }
 
     fn path(&self) -> PathBuf {

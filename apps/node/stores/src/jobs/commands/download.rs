@@ -1,6 +1,6 @@
 //! Downloads of results and blobs, which go on after a broken connection.
 
-use std::{fs, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use aether_jobs::JobId;
 use aether_node_api::{blobs::BlobFile, client::Client};
@@ -86,7 +86,7 @@ pub(super) async fn download_files(
         let is_plain = |part| !matches!(part, "" | "." | "..") && files::is_file_name(part);
         ensure!(name.split('/').all(is_plain), "invalid file name {name:?}");
         let path = folder.join(name);
-        let sink = fs::create_dir_all(files::parent(&path)).and_then(|()| create(&path));
+        let sink = files::create_private_dir(files::parent(&path)).and_then(|()| create(&path));
         let sink = sink.with_context(|| format!("can't create {}", path.display()))?;
         download(link, Source::Blob(id), *size, sink).await?;
     }

@@ -67,6 +67,11 @@ fn with_repeat(mut error: anyhow::Error, args: &RunArgs) -> anyhow::Error {
         && entry.node.is_some()
     {
         let given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+        // A secret that was written out has become the name of a pipe, which is empty by now.
+        let given = given.map(|word| match word.split_once("@/dev/fd/") {
+            Some((flag, _)) => format!("{flag}-"),
+            None => word,
+        });
         entry.details.repeat.get_or_insert_with(|| repeat::line(given, args.on.is_some()));
     }
     error
