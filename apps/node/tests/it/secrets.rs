@@ -89,7 +89,7 @@ async fn files_with_data_are_their_owners_alone() {
         "kv backup out/store",
         "queue backup out/broker",
         "group snapshot books out/group",
-        "group prove books a out/proof",
+        "group prove books 1/0 out/proof",
         "kv map backup carts out/carts",
         "job run in --words --fold count --here --out out/result",
         "job run in --words --fold count --here --out out/parts/",

@@ -24,14 +24,14 @@ impl Client {
     /// Returns the blobs, spaces, partitioned maps and results of jobs that only this node keeps. A
     /// node of an earlier release answers with 404.
     pub async fn only_copies(&self) -> Result<Vec<OnlyCopy>, ClientError> {
-        let request = self.request(Method::GET, &["replication", "only-copies"], &[])?;
+        let request = self.request(Method::GET, &["replication", "copies"], &[])?;
         self.json(request.timeout(TIMEOUT)).await
     }
 
     /// Like [`only_copies`](Self::only_copies), for a node that leaves for good. It hands over what
     /// it can, and until it restarts, its blobs and results don't count as copies for other nodes.
     pub async fn hand_over(&self) -> Result<Vec<OnlyCopy>, ClientError> {
-        let request = self.request(Method::POST, &["replication", "hand-over"], &[])?;
+        let request = self.request(Method::POST, &["replication", "handover"], &[])?;
         self.json(request.timeout(TIMEOUT)).await
     }
 

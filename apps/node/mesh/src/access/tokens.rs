@@ -70,7 +70,7 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     output::note(&format!(
         "\nKeep this token secret: it grants {role} access to this node's API until {expires}.\n\
          use        AETHER_TOKEN=... aether status --api URL\n\
-         \x20          curl -H 'Authorization: Bearer ...' URL/v1/status\n\
+         \x20          echo 'Authorization: Bearer ...' | curl -H @- URL/v1/status\n\
          revoke     aether api revoke {id}\n"
     ));
     Ok(())

@@ -33,6 +33,8 @@ pub(crate) async fn drain(
         && let Some(all) = unchanged::look(node.client.replication()).await
     {
         let is_member = all.iter().any(|one| raft_kinds.iter().any(|kind| kind.id == one.kind));
+        let maps = unchanged::look(node.client.pmaps()).await;
+        let is_member = is_member || maps.is_some_and(|listed| !listed.maps.is_empty());
         unchanged::note_if(!is_member, "this node is in no store, sharded map or broker");
     }
     let mut drain = Draining {

@@ -111,7 +111,7 @@ pub(super) async fn namesakes(
 
 /// Lists the blobs, spaces, partitioned maps and results of jobs that no other node is known to
 /// keep. Other nodes get two seconds to confirm their copies.
-#[utoipa::path(get, path = "/v1/replication/only-copies", operation_id = "listOnlyCopies",
+#[utoipa::path(get, path = "/v1/replication/copies", operation_id = "listOnlyCopies",
     responses((status = 200, body = Vec<OnlyCopy>)))]
 pub(super) async fn only_copies(State(api): State<Api>) -> Result<Json<Vec<OnlyCopy>>, Problem> {
     let _permit = api.work_permit().await?;
@@ -121,7 +121,7 @@ pub(super) async fn only_copies(State(api): State<Api>) -> Result<Json<Vec<OnlyC
 /// Prepares the node to leave for good: it hands over the results of jobs and its part of each
 /// partitioned map. Until it restarts, its blobs and results don't count as copies for other nodes.
 /// Responds with what would still be lost; repeat the request until that is nothing.
-#[utoipa::path(post, path = "/v1/replication/hand-over", operation_id = "handOver",
+#[utoipa::path(post, path = "/v1/replication/handover", operation_id = "handOver",
     responses((status = 200, body = Vec<OnlyCopy>)))]
 pub(super) async fn hand_over(State(api): State<Api>) -> Result<Json<Vec<OnlyCopy>>, Problem> {
     let _permit = api.work_permit().await?;
