@@ -16,10 +16,13 @@ mod secret_file;
 
 use libp2p::PeerId;
 
-pub use self::error::{ForeignTicket, JoinError, SecretError};
 pub(crate) use self::{
     choice::{Choice, Chosen},
     line::{Line, Lines, Welcome},
+};
+pub use self::{
+    error::{ForeignTicket, JoinError, SecretError},
+    secret_file::account_secret_file,
 };
 
 /// Whom a private mesh admits besides the nodes that know its current secret.

@@ -72,7 +72,7 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        let NodeSettings { data, preset, mesh, network, roles, access, blobs } =
+        let NodeSettings { data, preset, mesh, network, roles, access, blobs, .. } =
             NodeSettings::default();
         Self {
             data,
@@ -97,7 +97,9 @@ impl Settings {
     /// Returns a builder for the node that these settings describe.
     pub fn builder(&self) -> Builder {
         let Self { data, preset, mesh, network, roles, access, blobs, .. } = self.clone();
-        NodeSettings { data, preset, mesh, network, roles, access, blobs }.builder()
+        let is_named = mesh != NodeSettings::default().mesh;
+        NodeSettings { data, preset, mesh, network, roles, access, blobs, is_named, cluster: None }
+            .builder()
     }
 }
 
@@ -127,7 +129,8 @@ pub fn load(
     flags: Vec<Override>,
 ) -> Result<Loaded, SettingsError> {
     let sources = Sources::load(SECTIONS, file, environment, flags)?;
-    let NodeSettings { data, preset, mesh, network, roles, access, blobs } = sources.node.clone();
+    let NodeSettings { data, preset, mesh, network, roles, access, blobs, .. } =
+        sources.node.clone();
     let settings = Settings {
         data,
         preset,

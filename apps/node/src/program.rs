@@ -209,7 +209,9 @@ enum Command {
     /// Read and edit the documents of spaces: texts that several people can edit concurrently
     #[command(subcommand)]
     Doc(Box<documents::cli::Doc>),
-    /// Create a closed mesh and manage its members
+    /// Join this machine to your private mesh, by a line from `aether mesh invite`
+    Join(access::cli::Join),
+    /// Invite machines to your private mesh, or create a closed mesh and manage its members
     #[command(subcommand)]
     Mesh(Box<access::cli::Mesh>),
     /// Manage access to this node's HTTP API
@@ -354,6 +356,7 @@ fn dispatch(common: &Common, command: Command) -> anyhow::Result<()> {
             aether_node_web::commands::cdn(common, *args)
         }
         Command::Doc(doc) => aether_node_spaces::commands::doc(common, *doc),
+        Command::Join(args) => aether_node_mesh::commands::join(common, args),
         Command::Mesh(mesh) => aether_node_mesh::commands::mesh(common, *mesh),
         Command::Api(api) => aether_node_mesh::commands::api(common, *api),
         Command::Config(config) => maintenance::config::config(common, &config),

@@ -33,7 +33,7 @@ impl AccessHandle {
 #[non_exhaustive]
 pub enum AccessError {
     /// The mesh is open, so it has no access control.
-    #[error("this node's mesh is not closed: only a closed mesh can admit or revoke members")]
+    #[error("this node's mesh is open or private: only a closed mesh can admit or revoke members")]
     Open,
     /// The revocation is invalid.
     #[error(transparent)]

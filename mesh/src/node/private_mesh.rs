@@ -1,6 +1,7 @@
 //! The private-mesh methods of the node, and the task that follows the secret's files.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -64,6 +65,13 @@ impl Node {
     #[doc(hidden)]
     pub fn share(&self, subject: Subject) -> Share {
         self.inner.contacts.share(subject, self.inner.network.clone())
+    }
+
+    /// Lists the protocols of the streams that this node accepts, and whether each is for outsiders
+    /// too.
+    #[doc(hidden)]
+    pub async fn stream_protocols(&self) -> Result<BTreeMap<String, bool>, Closed> {
+        request(&self.inner.status, Query::Streams).await
     }
 
     /// Returns whom a private mesh admits without its current secret, or `None` in another mesh.

@@ -11,7 +11,10 @@
 //!
 //! The files are the truth: a running node reads them again, since other processes change them.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::LazyLock,
+};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -21,9 +24,16 @@ use super::{
     secret_file::{self, SecretFile},
 };
 use crate::{
-    config::{Config, DEFAULT_MESH},
+    config::{Config, DEFAULT_MESH, Preset},
     gate::{Secret, Terms},
 };
+
+/// The meshes of the program's development commands. With the preset `local` they are private, so
+/// that the account's other nodes join them by name, and no other account does.
+const DEVELOPMENT_MESHES: [&str; 3] = ["dev", "evm-dev", "testnet"];
+
+/// The secret of this process's nodes that have nowhere to store one.
+static TEMPORARY: LazyLock<Secret> = LazyLock::new(|| SecretFile::random().secret);
 
 /// What a node's settings say about its mesh.
 #[derive(Clone, Debug, Default)]
@@ -51,14 +61,15 @@ pub(crate) struct Chosen {
 impl Choice {
     pub(crate) fn new(config: &Config) -> Self {
         let name = config.genesis.name();
+        let is_development = config.preset == Preset::Local && DEVELOPMENT_MESHES.contains(&name);
         Self {
             name: (config.is_named || name != DEFAULT_MESH).then(|| name.to_owned()),
-            open: config.open,
+            open: config.open.or(is_development.then_some(false)),
             secret: config.secret.clone(),
             secret_file: config.secret_file.clone(),
             data: config.data.clone(),
-            account_file: secret_file::of_account(),
-            temporary: Some(SecretFile::random().secret),
+            account_file: secret_file::account_secret_file(),
+            temporary: Some(TEMPORARY.clone()),
         }
     }
 

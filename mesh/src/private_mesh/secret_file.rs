@@ -23,7 +23,8 @@ pub(crate) struct SecretFile {
 }
 
 /// Returns the path of the account's secret, which is beside the program's default data folder.
-pub(super) fn of_account() -> Option<PathBuf> {
+/// It is `None` without a home folder.
+pub fn account_secret_file() -> Option<PathBuf> {
     let folder = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let data_home = match cfg!(windows) {
         true => folder("LOCALAPPDATA"),

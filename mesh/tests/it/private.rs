@@ -51,7 +51,8 @@ async fn members_meet_over_each_transport_and_outsiders_do_not() {
         assert_eq!(members[0].members().await.unwrap().len(), 1);
         assert_eq!(outsider.members().await.unwrap(), []);
         assert!(members[0].may_write(&members[1].id()) && !members[0].may_write(&outsider.id()));
-        assert_eq!(outsider.missing().await.unwrap().outsiders, [members[0].id()]);
+        let named = async || outsider.missing().await.unwrap().outsiders == [members[0].id()];
+        until("the seed to be named", named).await;
         shutdown(members.into_iter().chain([outsider]).collect()).await;
     }
 }

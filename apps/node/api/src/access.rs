@@ -1,4 +1,4 @@
-//! API types for closed meshes.
+//! API types for private and closed meshes.
 
 mod client;
 
@@ -12,6 +12,34 @@ pub struct Token {
     /// The text.
     #[schema(example = "aether_revocation1_...")]
     pub token: String,
+}
+
+/// A line by which one machine joins a private mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JoinLine {
+    /// The argument of `aether join`. It works once, within an hour, while the node runs.
+    #[schema(example = "aether_join1_...")]
+    pub line: String,
+}
+
+/// Whom a private mesh admits without its current secret, and what outsiders reach.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PrivateMesh {
+    /// The peers that the data folder remembered at its upgrade. They are members by their keys.
+    #[schema(value_type = Vec<String>)]
+    pub kept: Vec<PeerId>,
+    /// Whether the secret that the settings had before still admits.
+    pub accepts_previous_secret: bool,
+    /// The peers that closing the mesh would cut off.
+    #[schema(value_type = Vec<String>)]
+    pub lacking_secret: Vec<PeerId>,
+    /// The connected peers that are no members.
+    #[schema(value_type = Vec<String>)]
+    pub outsiders: Vec<PeerId>,
+    /// The protocols of the streams that only members can open.
+    pub member_streams: Vec<String>,
+    /// Those that outsiders can open too. Each checks its own ticket or role.
+    pub shared_streams: Vec<String>,
 }
 
 /// The members and revocations of a closed mesh that the node knows about.

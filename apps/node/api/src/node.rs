@@ -14,7 +14,7 @@ pub struct Status {
     pub peer: PeerId,
     /// The node's mesh.
     pub mesh: Mesh,
-    /// The node's membership of a closed mesh; `null` if the mesh is open.
+    /// The node's membership of a closed mesh; `null` if the mesh is private or open.
     pub access: Option<Access>,
     /// The program's version.
     pub version: String,

@@ -106,10 +106,12 @@ impl Sources {
         if node.data.as_os_str().is_empty() {
             node.data = default_data().ok_or(SettingsError::NoHome)?;
         }
-        let sources = Self { node, file, given, schemas, figment };
+        node.is_named = figment.contains("mesh");
+        let mut sources = Self { node, file, given, schemas, figment };
         for schema in schemas {
             (schema.read)(&sources)?;
         }
+        sources.node.cluster = sources.section::<cluster::ClusterSettings>()?.mesh();
         sources.node.check(&sources)?;
         Ok(sources)
     }

@@ -1,4 +1,4 @@
-//! Closed meshes and their members, and tokens for the HTTP API.
+//! Private and closed meshes and their members, and tokens for the HTTP API.
 
 pub mod admin;
 pub mod cli;

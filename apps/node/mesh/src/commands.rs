@@ -28,6 +28,10 @@ pub fn blob(common: &Common, args: blobs::cli::Blob) -> anyhow::Result<()> {
     block_on(blobs::commands::blob(common, args))
 }
 
+pub fn join(common: &Common, args: access::cli::Join) -> anyhow::Result<()> {
+    block_on(access::commands::private::join(common, args))
+}
+
 pub fn mesh(common: &Common, args: access::cli::Mesh) -> anyhow::Result<()> {
     block_on(access::commands::mesh(common, args))
 }

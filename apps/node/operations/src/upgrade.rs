@@ -73,7 +73,8 @@ fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
         .collect();
     let kept = marks::list(data, KEPT_SPACES)
         .with_context(|| format!("can't read the marks of spaces in {}", data.display()))?;
-    for one in stored.iter().filter(|one| one.id.as_ref().is_some_and(|id| kept.contains(id))) {
+    let is_too_new = |id: &String| !release.has_newer_rules && kept.contains(id);
+    for one in stored.iter().filter(|one| one.id.as_ref().is_some_and(is_too_new)) {
         let why =
             "has checkpoints or kept writes of a removed member, and that release can't open it";
         obstacles.push(format!("the {} {} {why}", one.kind, one.name));
@@ -85,8 +86,12 @@ fn check(settings: &Sources, to: Option<&str>) -> anyhow::Result<Report> {
             "was recovered, and that release can't continue it",
         ),
         (release.has_new_rules, NEW_RULES, "has newer rules than that release"),
-        // No earlier release has these. For the oldest, the line above has named the group.
-        (!release.has_new_rules, NEWER_RULES, "has newer rules than that release"),
+        // For the oldest releases, the line above has named the group.
+        (
+            release.has_newer_rules || !release.has_new_rules,
+            NEWER_RULES,
+            "has newer rules than that release",
+        ),
     ] {
         if !is_known {
             let groups = marks::list(data, mark)

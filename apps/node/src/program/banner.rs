@@ -16,14 +16,19 @@ pub(super) async fn print(running: &Running<'_>) -> anyhow::Result<()> {
     let Running { node, settings, features, api_file } = *running;
     let Report { endpoints, suggestions, .. } = features.report().await;
     let addresses = node.addresses().await?;
-    let mesh = match node.access() {
-        Some(own) => format!("{}, closed, as {}", node.config().genesis.name(), own.role),
-        None => node.config().genesis.name().to_owned(),
-    };
+    let name = node.config().genesis.name();
+    let closed = node.access().map(|own| format!("{name}, closed, as {}", own.role));
+    if let Some(warning) = aether_node_mesh::node::doctor::privacy::unclosed(node) {
+        tracing::warn!("{warning}");
+    }
     if settings.section::<Log>()?.format == LogFormat::Json {
-        log_start(running, &mesh, &addresses, &endpoints);
+        log_start(running, closed.as_deref().unwrap_or(name), &addresses, &endpoints);
         return Ok(());
     }
+    let mesh = closed.unwrap_or_else(|| match node.is_private() {
+        true => format!("{name}, private: `aether mesh invite` adds a machine"),
+        false => format!("{name}, open: anybody who reaches this node and knows the name can join"),
+    });
     let data = &settings.node.data;
     let program = match default_data().is_some_and(|default| default == *data) {
         true => "aether".to_owned(),

@@ -8,7 +8,7 @@ pub(super) struct NodeFlags {
     /// Network environment: local, lan, internet or closed (preset)
     #[arg(long)]
     preset: Option<String>,
-    /// Name of the mesh (mesh)
+    /// Name of an open mesh, which anybody can join, instead of your private one (mesh)
     #[arg(long, value_name = "NAME")]
     mesh: Option<String>,
     /// This node's name in its cluster (cluster.node)

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Commands for agreed state", "ledger evm group kv queue"),
     ("Commands for apps, sites and data", "app cdn job pipeline"),
     ("Commands for operators", "health peers drain backup repair upgrade debug"),
-    ("Commands for setting up", "config key mesh api man completions"),
+    ("Commands for setting up", "config key join mesh api man completions"),
 ];
 
 const FIRST_STEP: &str = "\
@@ -22,7 +22,7 @@ const FIRST_STEP: &str = "\
 /// What may follow a command's name. Most need a testnet.
 const EXAMPLES: &[(&str, &[&str])] = &[
     ("testnet", &["up --detach", "kill 2", "heal", "down"]),
-    ("run", &["--preset lan --mesh shop", "--config node.toml"]),
+    ("run", &["--preset internet", "--config node.toml"]),
     ("topic", &["subscribe news", "publish news"]),
     ("blob", &["add photos --pin mine", "list"]),
     ("space", &["create recipes", "ticket recipes"]),

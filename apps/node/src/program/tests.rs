@@ -47,7 +47,7 @@ fn flags_that_take_bytes_take_units() {
 
 #[test]
 fn the_last_release_is_said_to_know_as_many_settings_as_it_had() {
-    for (release, count) in upgrade::releases::RELEASES.iter().rev().zip([145, 122, 72]) {
+    for (release, count) in upgrade::releases::RELEASES.iter().rev().zip([146, 145, 122, 72]) {
         let known = crate::config::KEYS.iter().filter(|key| release.knows(key.name));
         assert_eq!(known.count(), count, "add new settings to `lacks_settings`");
     }

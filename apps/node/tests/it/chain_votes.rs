@@ -28,7 +28,7 @@ async fn votes_change_a_chain_and_new_rules_close_the_way_back() {
     assert_eq!(done(&close), "already in force\n");
     assert!(done("evm show shop").contains(ACCOUNT));
     until("the mark", || async { way_back().contains("chain shop has newer rules") }).await;
-    assert!(done("upgrade check").contains("yes, to release 1820453"));
+    assert!(done("upgrade check --to 1820453").contains("yes, to release 1820453"));
     done("evm leave shop --force");
     assert!(way_back().contains("yes, to release"));
 }

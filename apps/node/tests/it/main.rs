@@ -38,6 +38,7 @@ mod overview;
 mod parts;
 mod pmaps;
 mod presence;
+mod private;
 mod queues;
 mod reference;
 mod released;

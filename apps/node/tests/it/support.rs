@@ -162,12 +162,17 @@ impl Node {
 
     /// Starts a node with a given command, which may have its own environment.
     pub(crate) async fn start_by(
-        mut command: Command,
+        command: Command,
         home: TempDir,
         mesh: &str,
         flags: &[&str],
     ) -> Self {
-        command.args(["run", "--preset", "local", "--mesh", mesh, "--api", "127.0.0.1:0"]);
+        Self::start_unnamed(command, home, &[&["--mesh", mesh], flags].concat()).await
+    }
+
+    /// Like `start_by`, in the mesh that the flags or the home folder choose.
+    pub(crate) async fn start_unnamed(mut command: Command, home: TempDir, flags: &[&str]) -> Self {
+        command.args(["run", "--preset", "local", "--api", "127.0.0.1:0"]);
         command.args(flags).stderr(Stdio::piped());
         let mut program = Running::start(&mut command);
         let data = data(home.path());

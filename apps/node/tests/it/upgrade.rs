@@ -64,7 +64,7 @@ fn what_each_release_lacks_is_named() {
     let closed = parse(&to("a1b1ee6"));
     assert!(closed["way_back"] == false && closed.to_string().contains("chain shop"), "{closed}");
     let last = report(home);
-    assert!(last["release"] == "1820453" && last["way_back"] == true, "{last}");
+    assert!(last["release"] == "d76f7a59" && last["way_back"] == true, "{last}");
     assert_eq!(last["steps"], serde_json::json!([]));
     assert!(failure(&to("1.0"), 1).contains("585bb69"));
 }

@@ -215,7 +215,7 @@ impl Network {
         };
         self.planner.on_connected(now, peer, dialed.as_ref());
         if is_outsider {
-            self.on_outsider(peer, dialed.as_ref());
+            self.planner.on_outsider(peer);
         }
         self.on_tcp_dial_ended(peer, id);
         self.notify_access(AccessEvent::Connected { peer: key });
@@ -333,6 +333,9 @@ impl Network {
         let newly = speaks_link && !state.linked;
         state.linked |= speaks_link;
         let topics: Vec<TopicId> = state.topics.iter().copied().collect();
+        if is_outsider && *theirs == identify_protocol(&self.mesh) {
+            self.check_outside_seed(peer);
+        }
         self.dial_on_lan(peer, &info.listen_addrs);
         self.set_stock(peer, !speaks_link && !is_outsider);
         // Ignore the loopback addresses of a peer on another machine.

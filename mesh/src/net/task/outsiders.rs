@@ -28,11 +28,14 @@ impl Network {
         self.introduced = members;
     }
 
-    pub(super) fn on_outsider(&mut self, peer: PeerId, dialed: Option<&Multiaddr>) {
-        self.planner.on_outsider(peer);
+    /// Warns of a seed that has this mesh's id, but not its secret.
+    pub(super) fn check_outside_seed(&mut self, peer: PeerId) {
+        let links = self.peers.get(&peer).into_iter().flat_map(|peer| peer.connections.values());
+        let dialed = links.map(|link| discovery::split_peer(link.address.clone()).0);
+        let dialed: Vec<Multiaddr> = dialed.collect();
         let is_this = |seed: &Multiaddr| match discovery::split_peer(seed.clone()) {
             (_, Some(named)) => named == peer,
-            (bare, None) => Some(&bare) == dialed,
+            (bare, None) => dialed.contains(&bare),
         };
         let is_seed = self.config.seeds.iter().any(is_this);
         let is_relay = self.config.relays.iter().any(is_this);

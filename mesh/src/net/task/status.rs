@@ -10,6 +10,7 @@ use super::{CircuitLimits, Egress, Link, Missing, Network, Reachability, Reserva
 use crate::{
     access::PeerAccess,
     discovery::{self, Scope, dns::NameServer},
+    streams::Audience,
 };
 
 /// The direction in which a connection was established.
@@ -111,6 +112,7 @@ pub(crate) enum Query {
     CircuitLimits(oneshot::Sender<BTreeMap<PeerId, CircuitLimits>>),
     Reservations(oneshot::Sender<BTreeMap<PeerId, Reservation>>),
     Missing(oneshot::Sender<Missing>),
+    Streams(oneshot::Sender<BTreeMap<String, bool>>),
     /// Asks for the addresses of this machine at which the node listens, the farthest-reaching first.
     Listeners(oneshot::Sender<Vec<Multiaddr>>),
 }
@@ -121,6 +123,11 @@ impl Network {
             Query::Status(reply) => drop(reply.send(self.status())),
             Query::Reservations(reply) => _ = reply.send(self.relays.reservations()),
             Query::Missing(reply) => _ = reply.send(self.missing()),
+            Query::Streams(reply) => {
+                let listeners = self.swarm.behaviour().streams.listeners();
+                let listed = listeners.map(|(name, to)| (name.to_string(), to == Audience::Anyone));
+                drop(reply.send(listed.collect()));
+            }
             Query::Listeners(reply) => {
                 let direct = self.swarm.listeners().filter(|own| !discovery::is_relayed(own));
                 let mut addresses: Vec<Multiaddr> = direct.cloned().collect();

@@ -63,6 +63,17 @@ fn a_private_folder_opens_only_by_a_name_or_by_asking() {
 }
 
 #[test]
+fn a_development_mesh_is_private_on_one_machine() {
+    for name in DEVELOPMENT_MESHES {
+        for (preset, is_open) in [(Preset::Local, false), (Preset::Lan, true)] {
+            let mut config = Config::new(preset);
+            config.genesis = aether_core::Genesis::open(name).unwrap();
+            assert_eq!(Choice::new(&config).decide(None).is_open, is_open, "{name}");
+        }
+    }
+}
+
+#[test]
 fn a_folder_without_a_record_keeps_its_peers_until_it_is_closed() {
     let home = tempfile::tempdir().unwrap();
     let peer = PeerId::random();

@@ -1,9 +1,31 @@
-//! Client methods for closed meshes.
+//! Client methods for private and closed meshes.
 
-use super::{Roll, Token};
+use super::{JoinLine, PrivateMesh, Roll, Token};
 use crate::client::{Client, ClientError, TIMEOUT};
 
 impl Client {
+    /// Returns the state of the node's private mesh. Fails with 409 in an open or closed mesh.
+    pub async fn private_mesh(&self) -> Result<PrivateMesh, ClientError> {
+        self.json(self.get("/v1/mesh").timeout(TIMEOUT)).await
+    }
+
+    /// Makes a line by which one machine joins the node's private mesh.
+    pub async fn join_line(&self) -> Result<JoinLine, ClientError> {
+        self.json(self.http.post(format!("{}/v1/mesh/lines", self.base)).timeout(TIMEOUT)).await
+    }
+
+    /// Has the node admit only peers that know its current secret.
+    pub async fn close_mesh(&self) -> Result<(), ClientError> {
+        let request = self.http.post(format!("{}/v1/mesh/close", self.base));
+        self.send(request.timeout(TIMEOUT)).await.map(drop)
+    }
+
+    /// Replaces the secret of the node's private mesh.
+    pub async fn rekey(&self) -> Result<(), ClientError> {
+        let request = self.http.post(format!("{}/v1/mesh/rekey", self.base));
+        self.send(request.timeout(TIMEOUT)).await.map(drop)
+    }
+
     /// Lists the known members and revocations of the node's closed mesh.
     pub async fn roll(&self) -> Result<Roll, ClientError> {
         self.json(self.get("/v1/access").timeout(TIMEOUT)).await

@@ -2,31 +2,17 @@
 
 use std::path::Path;
 
-use aether_core::{Domain, Hash, PublicKey, SecretKey};
+use aether_core::{Domain, Hash, PublicKey};
 use aether_mesh::identity::{self, IdentityError};
 use anyhow::ensure;
 
+pub use crate::settings::cluster::node_key;
+pub(super) use crate::settings::cluster::{given_key, public_key};
 use crate::settings::{Sources, cluster::ClusterSettings};
 
-const NODE_KEY: Domain = Domain::new("aether 2026-12 cluster node key v1");
 const LIST: Domain = Domain::new("aether 2026-12 cluster members v1");
 const FINGERPRINT: Domain = Domain::new("aether 2026-12 cluster fingerprint v1");
 const PROOF: Domain = Domain::new("aether 2026-12 cluster caller v1");
-
-/// Derives the key of a named node, so that the node keeps its place when it loses its disk.
-pub fn node_key(secret: &[u8; 32], name: &str) -> SecretKey {
-    let hash = NODE_KEY.hasher().update(secret).update(name.as_bytes()).finish();
-    SecretKey::from_bytes(*hash.as_bytes())
-}
-
-/// Returns the key in a member's entry, if that is a peer id and not a name.
-pub(super) fn given_key(member: &str) -> Option<PublicKey> {
-    identity::public_key(&member.parse().ok()?)
-}
-
-pub(super) fn public_key(secret: &[u8; 32], member: &str) -> PublicKey {
-    given_key(member).unwrap_or_else(|| node_key(secret, member).public())
-}
 
 /// Proves that a caller knows the secret. Callers are authenticated, so no other node can use it.
 pub(super) fn proof(secret: &[u8; 32], caller: &PublicKey) -> Hash {

@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aether_core::Domain;
+use aether_core::{Domain, PublicKey, SecretKey};
 use aether_ledger::Address;
+use aether_mesh::identity::{self, peer_id};
 use serde::{Deserialize, Serialize};
 
-use super::{Key, Section, SettingsError, Sources, key, values};
+use super::{Key, Section, SettingsError, Sources, key, node::ClusterMesh, values};
 use crate::typed;
 
 const SECRET: Domain = Domain::new("aether 2026-12 cluster secret v1");
+const MESH_SECRET: Domain = Domain::new("aether 2027-01 cluster mesh secret v1");
+const NODE_KEY: Domain = Domain::new("aether 2026-12 cluster node key v1");
 
 const MIN_SECRET: usize = 16;
 const MAX_MEMBERS: usize = 32;
@@ -58,6 +61,14 @@ impl ClusterSettings {
         self.first_secret.as_deref().map(derive_secret).or_else(|| self.secret())
     }
 
+    /// Returns what closes the cluster's mesh; `None` if the node is in no cluster.
+    pub(super) fn mesh(&self) -> Option<ClusterMesh> {
+        let first = self.first_secret()?;
+        let founders = self.members.iter().map(|member| peer_id(&public_key(&first, member)));
+        let secret = MESH_SECRET.hash(&self.secret()?).to_string();
+        Some(ClusterMesh { secret, founders: founders.collect() })
+    }
+
     pub(crate) fn is_secret_a_sample(&self) -> bool {
         self.secret.as_deref().is_some_and(is_sample)
     }
@@ -84,6 +95,21 @@ impl ClusterSettings {
 
 pub fn derive_secret(text: &str) -> [u8; 32] {
     *SECRET.hash(text.trim().as_bytes()).as_bytes()
+}
+
+/// Derives the key of a named node, so that the node keeps its place when it loses its disk.
+pub fn node_key(secret: &[u8; 32], name: &str) -> SecretKey {
+    let hash = NODE_KEY.hasher().update(secret).update(name.as_bytes()).finish();
+    SecretKey::from_bytes(*hash.as_bytes())
+}
+
+/// Returns the key in a member's entry, if that is a peer id and not a name.
+pub(crate) fn given_key(member: &str) -> Option<PublicKey> {
+    identity::public_key(&member.parse().ok()?)
+}
+
+pub(crate) fn public_key(secret: &[u8; 32], member: &str) -> PublicKey {
+    given_key(member).unwrap_or_else(|| node_key(secret, member).public())
 }
 
 /// Whether a secret is one of the published samples, or a command that no shell has expanded.
@@ -113,8 +139,8 @@ impl Section for ClusterSettings {
     const KEYS: &[Key] = &[
         key(
             "cluster.secret",
-            "A random text that all nodes of the cluster share. Whoever knows it can read and \
-             change all that the cluster has. Default: none, and the node founds nothing.",
+            "A random text that all nodes of the cluster share. Only they are in its mesh, and can \
+             read and change all that it has. Default: none, and the node founds nothing.",
             "\"replace with: openssl rand -hex 16\"",
         ),
         key(

@@ -33,8 +33,17 @@ const OTHER_VARIABLES: [&str; 11] = [
 ];
 
 /// The last parts of the keys whose values are paths.
-const PATHS: [&str; 8] =
-    ["access_log", "acme_ca", "admin", "certificate", "client_ca", "credentials", "data", "key"];
+const PATHS: [&str; 9] = [
+    "access_log",
+    "acme_ca",
+    "admin",
+    "certificate",
+    "client_ca",
+    "credentials",
+    "data",
+    "key",
+    "secret_file",
+];
 
 /// A value for one key, and where it was set.
 #[derive(Clone, Debug)]

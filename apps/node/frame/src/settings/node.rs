@@ -2,9 +2,9 @@
 //! `roles`,
 //! `access` and `blobs`.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
-use aether_mesh::{Builder, Config, Multiaddr};
+use aether_mesh::{Builder, Config, Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
 use super::{Key, SettingsError, Sources, key, values};
@@ -21,6 +21,25 @@ pub struct NodeSettings {
     pub roles: Roles,
     pub access: Access,
     pub blobs: Blobs,
+    /// Whether `mesh` was set. Without a name, a node takes its folder's mesh or a private one.
+    #[serde(skip)]
+    pub is_named: bool,
+    #[serde(skip)]
+    pub cluster: Option<ClusterMesh>,
+}
+
+/// What a cluster's settings say about its mesh.
+#[derive(Clone)]
+pub struct ClusterMesh {
+    /// Derived from the cluster's secret, so that a machine that joins by a line doesn't learn that.
+    pub(crate) secret: String,
+    pub(crate) founders: Vec<PeerId>,
+}
+
+impl fmt::Debug for ClusterMesh {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClusterMesh").field("founders", &self.founders).finish_non_exhaustive()
+    }
 }
 
 impl Default for NodeSettings {
@@ -33,6 +52,8 @@ impl Default for NodeSettings {
             roles: Roles::default(),
             access: Access::default(),
             blobs: Blobs::default(),
+            is_named: false,
+            cluster: None,
         }
     }
 }
@@ -40,7 +61,13 @@ impl Default for NodeSettings {
 impl NodeSettings {
     /// Returns a builder for the node that these settings describe.
     pub fn builder(&self) -> Builder {
-        let builder = Builder::from_config(self.config()).mesh(&self.mesh);
+        let mut builder = Builder::from_config(self.config());
+        if self.is_named {
+            builder = builder.mesh(&self.mesh);
+        }
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| self.access.secret_file.is_none()) {
+            builder = builder.secret(&cluster.secret);
+        }
         match &self.access.invite {
             Some(token) => builder.invite(token),
             None => builder,
@@ -52,6 +79,10 @@ impl NodeSettings {
         let mut config = Config::new(self.preset.into());
         let network = &self.network;
         config.data = Some(self.data.clone());
+        config.open = self.access.open;
+        config.secret_file = self.access.secret_file.clone();
+        config.founders =
+            self.cluster.iter().flat_map(|cluster| cluster.founders.clone()).collect();
         config.external = network.external.clone();
         config.seeds = network.seeds.clone();
         config.dns = network.dns.clone();
@@ -171,6 +202,12 @@ pub struct Roles {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Access {
+    /// Whether anybody who knows the mesh's name may join. By default, only a named mesh without a
+    /// secret is open.
+    #[serde(deserialize_with = "values::some_word")]
+    pub open: Option<bool>,
+    /// The file of a private mesh's secret, instead of the account's.
+    pub secret_file: Option<PathBuf>,
     /// An invite or a membership, as text. It is redacted when displayed.
     #[serde(deserialize_with = "values::ticket", serialize_with = "values::hidden")]
     pub invite: Option<String>,
@@ -231,8 +268,9 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "mesh",
-        "The mesh's name. Nodes with the same name connect. Optional for a closed mesh.",
-        "\"aether\"",
+        "The name of an open mesh, which anybody can join who knows it, or of a cluster's. Default: \
+         the data folder's last mesh, or else this account's private one.",
+        "\"shop\"",
     ),
     key(
         "network.listen",
@@ -281,6 +319,18 @@ pub(super) const KEYS: &[Key] = &[
         "Relay automatically if the preset is internet or closed and this node is directly \
          reachable, within the quotas of the section relay.",
         "true",
+    ),
+    key(
+        "access.open",
+        "Let anybody join who knows the mesh's name. Default: true if `mesh` is set, and there is \
+         neither a cluster nor a secret_file.",
+        "false",
+    ),
+    key(
+        "access.secret_file",
+        "The file of a private mesh's secret, which is created if it is missing. Default: \
+         aether.secret beside the default data folder. A cluster uses its own secret.",
+        "\"/run/secrets/mesh\"",
     ),
     key(
         "access.invite",

@@ -1,4 +1,4 @@
-//! Arguments of `aether mesh` and `aether api`.
+//! Arguments of `aether join`, `aether mesh` and `aether api`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -8,6 +8,9 @@ use aether_node_frame::{
     typed,
 };
 use clap::{Args, Subcommand};
+
+pub(super) const INVITE_LIFETIME: &str = "7d";
+pub(super) const TERM: &str = "30d";
 
 /// Commands of `aether api`.
 #[derive(Debug, Subcommand)]
@@ -31,6 +34,14 @@ pub enum Api {
     },
 }
 
+/// Arguments of `aether join`.
+#[derive(Debug, Args)]
+pub struct Join {
+    /// The line that `aether mesh invite` printed on a member, or - to read it from stdin
+    #[arg(value_parser = ticket)]
+    pub(crate) line: String,
+}
+
 /// Commands of `aether mesh`.
 #[derive(Debug, Subcommand)]
 pub enum Mesh {
@@ -47,14 +58,17 @@ pub enum Mesh {
         #[arg(long, value_name = "FOLDER")]
         spare: Option<PathBuf>,
     },
-    /// Print an invite, which lets anyone who has it join until it expires
+    /// Print a line by which another machine joins this private mesh, or a closed mesh's invite
+    ///
+    /// The line works once, within an hour, while this node runs. With an admin key, this prints an
+    /// invite instead, which lets anyone who has it join until it expires.
     Invite {
         #[command(flatten)]
         admin: AdminFolder,
         #[command(flatten)]
         granted: GrantArgs,
         /// How long the invite is valid
-        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = lifetime)]
+        #[arg(long, value_name = "TIME", default_value = INVITE_LIFETIME, value_parser = lifetime)]
         expires: Duration,
         /// Nodes to bootstrap from [default: the local node and members known to it]
         #[arg(long, value_name = "ADDR", num_args = 1..)]
@@ -63,6 +77,24 @@ pub enum Mesh {
         #[arg(long, value_name = "INVITE", conflicts_with_all = ["admin", "seed"])]
         #[arg(value_parser = ticket)]
         from: Option<String>,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Admit only peers that know the private mesh's current secret
+    ///
+    /// After an upgrade, a node also admits the peers that it remembered. After a change of
+    /// cluster.secret, it also admits the previous secret. This ends both, on this node.
+    Close {
+        /// Close it even if that cuts peers off
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Give this machine a new secret, which shuts out every other machine until it joins again
+    Rekey {
+        #[command(flatten)]
+        remote: Remote,
     },
     /// Print a signed membership for one node, with which it can join or renew without contacting
     /// an admin node
@@ -129,6 +161,6 @@ pub struct GrantArgs {
     #[arg(value_parser = typed::lowercase::<Role>)]
     pub role: Role,
     /// How long a membership, and each renewal of it, is valid
-    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = lifetime)]
+    #[arg(long, value_name = "TIME", default_value = TERM, value_parser = lifetime)]
     pub(crate) term: Duration,
 }

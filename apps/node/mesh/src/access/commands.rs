@@ -1,13 +1,17 @@
-//! `aether mesh`: closed meshes.
+//! `aether mesh`: private and closed meshes.
 
 mod admission;
 mod members;
+pub(crate) mod private;
 mod revocation;
 
 use std::path::{Path, PathBuf};
 
 use aether_mesh::{
-    access::{Capability, Genesis, Membership, Pass, PublicKey, Revocations, remembered, wall_now},
+    access::{
+        Capability, Genesis, Membership, Pass, PublicKey, Revocations, membership_file, remembered,
+        wall_now,
+    },
     identity::{peer_id, public_key},
 };
 use aether_node_api::{
@@ -30,13 +34,19 @@ use super::{
 pub(crate) async fn mesh(common: &Common, command: Mesh) -> anyhow::Result<()> {
     match command {
         Mesh::New { name, admin, also, spare } => new(common, &admin, spare, &name, &also),
-        Mesh::Invite { admin, granted, expires, seed, from } => {
+        Mesh::Invite { admin, granted, expires, seed, from, remote } => {
+            if from.is_none() && !admin.is_meant(common)? {
+                private::refuse_limits(&granted, expires, &seed)?;
+                return private::invite(common, &remote).await;
+            }
             let until = wall_now() + expires;
             match from {
                 Some(from) => admission::narrow(common, &granted, until, &from),
                 None => admission::invite(common, &admin, &granted, until, seed).await,
             }
         }
+        Mesh::Close { force, remote } => private::close(common, &remote, force).await,
+        Mesh::Rekey { remote } => private::rekey(common, &remote).await,
         Mesh::Admit { peer, admin, granted } => {
             admission::admit(common, &admin, &granted, &peer).await
         }
@@ -56,6 +66,12 @@ impl AdminFolder {
             Some(folder) => folder.clone(),
             None => common.data_folder()?.join("admin"),
         })
+    }
+
+    /// Whether the command is about a closed mesh.
+    fn is_meant(&self, common: &Common) -> anyhow::Result<bool> {
+        let is_member = membership_file(&common.data_folder()?).exists();
+        Ok(self.folder.is_some() || self.path(common)?.exists() || is_member)
     }
 
     fn open(&self, common: &Common) -> anyhow::Result<Admin> {
@@ -191,8 +207,9 @@ async fn show(common: &Common, admin: &AdminFolder) -> anyhow::Result<()> {
     let genesis = membership.as_ref().map(|own| own.genesis.clone()).or(founded.clone());
     let genesis = genesis.with_context(|| {
         format!(
-            "{} contains no membership or admin key; join with `aether run --invite TOKEN`, or \
-             create a mesh with `aether mesh new NAME`",
+            "{} contains no membership or admin key of a closed mesh; `aether status` shows a \
+             private or open one; join a closed mesh with `aether run --invite TOKEN`, or create \
+             one with `aether mesh new NAME`",
             data.display()
         )
     })?;

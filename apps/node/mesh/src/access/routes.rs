@@ -1,4 +1,6 @@
-//! Routes for membership of a closed mesh.
+//! Routes for membership of a private or closed mesh.
+
+mod private;
 
 use aether_mesh::{
     AccessError,
@@ -19,10 +21,17 @@ use utoipa_axum::routes;
 
 use super::Api;
 
-const TAG: Tag = Tag::new("access", "Membership of a closed mesh.");
+const TAG: Tag = Tag::new("access", "Membership of a private or closed mesh.");
 
 pub(super) fn table() -> Routes {
-    Routes::new(&TAG).reader(routes!(roll)).admin(routes!(revoke)).admin(routes!(accept))
+    Routes::new(&TAG)
+        .reader(routes!(roll))
+        .admin(routes!(revoke))
+        .admin(routes!(accept))
+        .reader(routes!(private::show))
+        .admin(routes!(private::invite))
+        .admin(routes!(private::close))
+        .admin(routes!(private::rekey))
 }
 
 /// Lists the members of the closed mesh that this node has seen, and the revocations. Empty for an

@@ -2,6 +2,7 @@
 
 use aether_mesh::{Direction, access::Wall};
 use aether_node_api::{
+    access::PrivateMesh,
     node::{Access, Peer, PeerPath, PeerState, Status},
     replication::{Replication, ReplicationState},
 };
@@ -51,6 +52,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
         return Ok(output::json(&StatusOutput { status, replication: replicated })?);
     }
     let mut health = node.explain(health)?;
+    let private = node.client.private_mesh().await.ok();
     let impaired = replicated.iter().filter(|one| is_impaired(one));
     health
         .reasons
@@ -64,7 +66,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
     for (name, value) in [
         ("health", if health.reasons.is_empty() { "ok".to_owned() } else { lines(health.reasons) }),
         ("mesh", format!("{} ({})", output::sanitize(&status.mesh.name), &status.mesh.id)),
-        ("access", access(status.access.as_ref())),
+        ("access", private.as_ref().map_or_else(|| access(status.access.as_ref()), privacy)),
         ("version", status.version),
         ("up for", output::duration(status.uptime_seconds)),
         ("interface", node.client.url().to_owned()),
@@ -89,6 +91,12 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
 fn is_impaired(Replication { kind, state, .. }: &Replication) -> bool {
     let is_founding = *state == ReplicationState::Joining && kind.waits_for_founders();
     *state != ReplicationState::Healthy && !is_founding
+}
+
+fn privacy(mesh: &PrivateMesh) -> String {
+    let unclosed = doctor::privacy::describe_unclosed(&mesh.kept, mesh.accepts_previous_secret);
+    let warning = unclosed.map(|text| format!("\nwarning: {text}")).unwrap_or_default();
+    format!("private: only machines with its secret are members{warning}")
 }
 
 fn access(access: Option<&Access>) -> String {
@@ -121,14 +129,16 @@ pub(crate) async fn peers(common: &Common, remote: &Remote) -> anyhow::Result<()
     let header =
         ["PEER", "STATE", "LINK", "LATENCY", "SEEN", "SCORE", "ROLES", "AGENT", "ADDRESS", "PATH"];
     let mut table = output::table(&header);
+    let outsiders = node.client.private_mesh().await.unwrap_or_default().outsiders;
     for peer in &peers {
-        table.add_row(row(peer));
+        table.add_row(row(peer, outsiders.contains(&peer.peer)));
     }
     Ok(output::line(&table.trim_fmt())?)
 }
 
-fn row(peer: &Peer) -> Vec<Cell> {
+fn row(peer: &Peer, is_outsider: bool) -> Vec<Cell> {
     let (state, color) = match peer.state {
+        _ if is_outsider => ("outsider", Color::Yellow),
         PeerState::Alive => ("alive", Color::Green),
         PeerState::Suspect => ("suspect", Color::Red),
         PeerState::Connected => ("connected", Color::Yellow),

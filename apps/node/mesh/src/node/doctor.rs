@@ -4,6 +4,7 @@
 //! sends nothing over the network.
 
 pub(crate) mod links;
+pub mod privacy;
 pub mod resources;
 
 use std::time::Duration;
@@ -51,6 +52,8 @@ pub struct Facts {
     pub wrong_clocks: Vec<i64>,
     /// A warning about the node's membership of a closed mesh.
     pub access: Option<String>,
+    /// Whom a private mesh admits without its secret.
+    pub unclosed: Option<String>,
     pub links: LinkFacts,
 }
 
@@ -80,6 +83,7 @@ impl Facts {
             ahead: clock_leads(&members, wall_now().as_secs()),
             wrong_clocks: network.wrong_clocks.iter().map(|clock| clock.ahead_seconds).collect(),
             access: node.access().and_then(|access| access.warning),
+            unclosed: privacy::unclosed(node),
             links,
         })
     }
@@ -105,7 +109,8 @@ pub fn diagnose(facts: &Facts) -> Diagnosis {
         clock(facts),
         facts.access.as_ref().map(|warning| problem("access", warning, None)),
     ];
-    conclude(found.into_iter().flatten().chain(facts.links.findings()).collect())
+    let found = found.into_iter().flatten().chain(privacy::findings(facts));
+    conclude(found.chain(facts.links.findings()).collect())
 }
 
 /// Sums findings up.
@@ -126,7 +131,10 @@ fn peers(facts: &Facts) -> Finding {
         (0, 0) if !facts.needs_dns => info(
             "peers",
             "no peers are connected, and no seed names another node",
-            Some("if this isn't the mesh's first node, pass another node's address with --seed"),
+            Some(
+                "to add this machine to a private mesh, run `aether mesh invite` on a member; in \
+                 another mesh, pass a node's address with --seed",
+            ),
         ),
         (0, seeds) => problem(
             "peers",

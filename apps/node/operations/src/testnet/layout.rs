@@ -33,7 +33,7 @@ const DEFAULT_PORT: u16 = 7100;
 
 /// The secret of all testnets that have no [`Identity`].
 const SHARED_SECRET: &str = "the public secret of every testnet";
-/// Programs join a testnet by this name.
+/// The account's programs join a testnet by this name.
 const MESH: &str = "testnet";
 
 pub(super) const ACCOUNTS: [&str; 4] = ["main", "alice", "bob", "carol"];
@@ -182,6 +182,10 @@ impl Manifest {
             members = members
             spaces = spaces
         };
+        if let Some(file) = aether_mesh::private_mesh::account_secret_file() {
+            let file = file.to_string_lossy().into_owned();
+            table.extend(toml::toml! { access = { secret_file = file } });
+        }
         if self.is_server(node) {
             add_services(&mut table, at, jobs);
             #[cfg(feature = "evm")]

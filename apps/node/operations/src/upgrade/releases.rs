@@ -57,6 +57,8 @@ pub struct Release {
     pub(super) lacks_kinds: &'static [&'static str],
     /// Whether it continues a group, ledger or chain that was recovered.
     pub(super) follows_recoveries: bool,
+    /// Whether it has checkpoints and keeps in spaces, and the second edition of ledgers.
+    pub(super) has_newer_rules: bool,
     /// Whether it has strict ledgers, and version 2 of a chain's rules.
     pub(super) has_new_rules: bool,
     /// The sections, keys and endings of keys that keep it from starting.
@@ -80,6 +82,10 @@ const SPACES: &str = "attachments, deleting or migrating documents, and expellin
 const PRIVATE: &str = "private spaces: that release doesn't start with one, so delete them, and \
     then restart this release once";
 
+const PRIVACY: &str = "going back where others can reach the node: that release opens a private \
+    mesh to anybody, and its API to every account of the machine; nodes that have closed their \
+    mesh take it for an outsider";
+
 /// The releases whose folders this program opens, oldest first.
 pub const RELEASES: &[Release] = &[
     Release {
@@ -88,6 +94,7 @@ pub const RELEASES: &[Release] = &[
         lacks_kinds: &[],
         follows_recoveries: false,
         has_new_rules: false,
+        has_newer_rules: false,
         lacks_settings: &[],
         avoid: &[],
     },
@@ -97,7 +104,9 @@ pub const RELEASES: &[Release] = &[
         lacks_kinds: &["chain", "private space"],
         follows_recoveries: false,
         has_new_rules: false,
+        has_newer_rules: false,
         lacks_settings: &[
+            "access.open",
             "apps",
             "attachments",
             "audit",
@@ -123,6 +132,7 @@ pub const RELEASES: &[Release] = &[
             MEMPOOLS,
             SPACES,
             PRIVATE,
+            PRIVACY,
             "EVM chains and apps: that release doesn't run them",
             "jobs and pipelines: that release doesn't run them, and lets clients change their \
              journals",
@@ -137,7 +147,10 @@ pub const RELEASES: &[Release] = &[
         lacks_kinds: &["private space"],
         follows_recoveries: false,
         has_new_rules: false,
+        has_newer_rules: false,
         lacks_settings: &[
+            "access.open",
+            "access.secret_file",
             "apps.edge",
             "apps.edge_for",
             "apps.edge_listen",
@@ -159,6 +172,7 @@ pub const RELEASES: &[Release] = &[
             MEMPOOLS,
             SPACES,
             PRIVATE,
+            PRIVACY,
             "apps with the grants `spaces` or `invites`: that release doesn't start with one",
             "going back while new rules wait for a quorum: that release doesn't wait",
         ],
@@ -169,11 +183,23 @@ pub const RELEASES: &[Release] = &[
         lacks_kinds: &[],
         follows_recoveries: true,
         has_new_rules: true,
-        lacks_settings: &["attachments.person_quota"],
+        has_newer_rules: false,
+        lacks_settings: &["access.open", "access.secret_file", "attachments.person_quota"],
         avoid: &[
+            PRIVACY,
             "expelling members of spaces: if a node keeps their writes, that release can't open \
              the space",
         ],
+    },
+    Release {
+        name: "d76f7a59",
+        formats: Formats { store: 2, blobs: 1 },
+        lacks_kinds: &[],
+        follows_recoveries: true,
+        has_new_rules: true,
+        has_newer_rules: true,
+        lacks_settings: &["access.open", "access.secret_file"],
+        avoid: &[PRIVACY],
     },
 ];
 

@@ -29,7 +29,7 @@ pub(super) async fn members(common: &Common, remote: &Remote, all: bool) -> anyh
     let node = connected.explain(Node::fetch(&connected.client).await)?;
     if node.status.access.is_none() {
         anyhow::bail!(
-            "the mesh {} is open and has no member list; see `aether peers`",
+            "the mesh {} is open or private, and has no member list; see `aether peers`",
             output::sanitize(&node.status.mesh.name)
         );
     }

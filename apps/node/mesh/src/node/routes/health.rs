@@ -19,7 +19,10 @@ use futures::future::join_all;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use crate::node::{Api, doctor::other_seeds};
+use crate::node::{
+    Api,
+    doctor::{other_seeds, privacy::JOIN_ADVICE},
+};
 
 /// Time after which an unresponsive node counts as stuck.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -123,9 +126,14 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
             );
         }
         // A peer that has not identified itself may be of another mesh, and about to be dropped.
-        let has_peer = status.connections.iter().any(|peer| peer.member || !peer.agent.is_empty());
+        let outside = api.node().missing().await.unwrap_or_default().outsiders;
+        let mut peers = status.connections.iter().filter(|link| !outside.contains(&link.peer));
+        let has_peer = peers.any(|peer| peer.member || !peer.agent.is_empty());
         let seeds = other_seeds(&config.seeds, &status.addresses).len();
-        if seeds > 0 && !has_peer && !serves_alone {
+        let is_alone = seeds > 0 && !has_peer && !serves_alone;
+        if is_alone && !outside.is_empty() {
+            reasons.push(format!("a seed lacks this private mesh's secret: {JOIN_ADVICE}"));
+        } else if is_alone {
             reasons.push(format!(
                 "not connected to any peer yet; trying {seeds} seeds (if they are gone for good, \
                  restart the node without them)"
