@@ -212,6 +212,9 @@ pub struct Config {
     /// The file of a private mesh's secret, which is created if it is missing. By default it is the
     /// account's: `aether.secret` in `$XDG_DATA_HOME`, `~/.local/share` or `%LOCALAPPDATA%`.
     pub secret_file: Option<PathBuf>,
+    /// Whether the data folder records this mesh for later starts. Default: true.
+    #[doc(hidden)]
+    pub records_mesh: bool,
     /// A cluster's founders. A data folder of a release without secrets admits them by their keys,
     /// and closes its mesh once they all have proved the secret.
     #[doc(hidden)]
@@ -301,6 +304,7 @@ impl Config {
             genesis,
             open: None,
             secret_file: None,
+            records_mesh: true,
             founders: Vec::new(),
             data: None,
             listen,

@@ -43,6 +43,8 @@ pub(crate) struct Choice {
     secret: Option<Secret>,
     secret_file: Option<PathBuf>,
     data: Option<PathBuf>,
+    /// Whether the folder's record stays as it is.
+    is_trial: bool,
     account_file: Option<PathBuf>,
     /// The secret of a node that has nowhere to store one.
     temporary: Option<Secret>,
@@ -68,6 +70,7 @@ impl Choice {
             secret: config.secret.clone(),
             secret_file: config.secret_file.clone(),
             data: config.data.clone(),
+            is_trial: !config.records_mesh,
             account_file: secret_file::account_secret_file(),
             temporary: Some(TEMPORARY.clone()),
         }
@@ -78,15 +81,18 @@ impl Choice {
     }
 
     fn store(&self, record: &Record) -> Result<(), SecretError> {
-        self.data.as_deref().map_or(Ok(()), |data| record.save(data))
+        self.data.as_deref().filter(|_| !self.is_trial).map_or(Ok(()), |data| record.save(data))
     }
 
     /// Returns the record that follows from the settings and the stored one.
     fn decide(&self, stored: Option<&Record>) -> Record {
         let stored_name = stored.map(|record| record.name.as_str());
         let name = self.name.as_deref().or(stored_name).unwrap_or(DEFAULT_MESH);
+        // A first start after the upgrade may have lacked the settings that name the mesh.
+        let kept = stored.map(|record| record.kept.clone()).unwrap_or_default();
         let stored = stored.filter(|record| record.name == name);
-        let mut record = stored.cloned().unwrap_or_else(|| Record::private(name));
+        let mut record =
+            stored.cloned().unwrap_or_else(|| Record { kept, ..Record::private(name) });
         record.is_open = match (self.open, &self.name) {
             (Some(is_open), _) => is_open,
             _ if self.secret.is_some() || self.secret_file.is_some() => false,
@@ -141,10 +147,10 @@ impl Choice {
         self.secret_file.clone().or(existing).or_else(|| self.account_file.clone()).or(own)
     }
 
-    /// Reads the files again. Returns `None` if the folder's record is gone.
+    /// Reads the files again. Returns `None` if the folder's record is gone, or isn't this node's.
     pub(crate) fn reload(&self) -> Result<Option<Chosen>, SecretError> {
         let stored = self.stored()?;
-        if stored.is_none() && self.data.is_some() {
+        if stored.is_none() && self.data.is_some() || self.is_trial {
             return Ok(None);
         }
         self.chosen(self.decide(stored.as_ref())).map(Some)

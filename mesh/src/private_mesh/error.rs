@@ -26,6 +26,9 @@ pub enum SecretError {
         /// The file.
         path: PathBuf,
     },
+    /// The secret that a member has sent isn't one that a file can hold.
+    #[error("the mesh's secret is not one line of 16 characters or more: change it at the inviter")]
+    Unfit,
     /// The data folder's record of its mesh is damaged, or of a later release.
     #[error(
         "unreadable record of the mesh in {}: try a newer release, or delete the file and start \

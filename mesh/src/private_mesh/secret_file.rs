@@ -90,6 +90,9 @@ impl SecretFile {
     ) -> Result<(), SecretError> {
         let members: String = self.members.iter().map(|address| format!("{address}\n")).collect();
         let text = format!("{}\n{members}", self.secret.text());
+        if Self::parse(text.as_bytes()).is_none_or(|read| read.secret != self.secret) {
+            return Err(SecretError::Unfit);
+        }
         files::create_private_dir(files::parent(path))
             .and_then(|()| write(path, text.as_bytes(), Readers::Owner))
             .map_err(|source| file_error(path, source))
@@ -113,6 +116,17 @@ mod tests {
             starts.map(|start| start.join().unwrap().unwrap())
         });
         assert!(found.iter().all(|file| *file == found[0]));
+    }
+
+    #[test]
+    fn a_secret_that_the_file_cannot_hold_replaces_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("aether.secret");
+        let before = SecretFile::load_or_create(&path).unwrap();
+        for text in ["short", "a long first line\nand a second one"] {
+            assert!(SecretFile::new(Secret::new(text)).save(&path).is_err(), "{text}");
+        }
+        assert_eq!(SecretFile::load(&path).unwrap(), before);
     }
 
     #[test]

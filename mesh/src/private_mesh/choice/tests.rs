@@ -85,6 +85,24 @@ fn a_folder_without_a_record_keeps_its_peers_until_it_is_closed() {
 }
 
 #[test]
+fn a_start_with_the_wrong_settings_loses_no_kept_peer() {
+    let home = tempfile::tempdir().unwrap();
+    let peer = PeerId::random();
+    choice(&home, BARE).start(|| vec![peer]).unwrap();
+    let chosen = start(&home, (Some("shop"), None, Some("a secret")));
+    assert_eq!(chosen.terms.unwrap().kept, [peer].into());
+}
+
+#[test]
+fn a_trial_in_an_open_mesh_leaves_the_folder_private() {
+    let home = tempfile::tempdir().unwrap();
+    start(&home, BARE);
+    let mut trial = Choice { is_trial: true, ..choice(&home, (Some("shop"), None, None)) };
+    assert!(is_open(&trial.start(Vec::new).unwrap()));
+    assert!(!is_open(&start(&home, BARE)));
+}
+
+#[test]
 fn a_changed_secret_admits_until_the_mesh_is_closed() {
     let home = tempfile::tempdir().unwrap();
     let previous = |secret| start(&home, (None, None, Some(secret))).terms.unwrap().previous;

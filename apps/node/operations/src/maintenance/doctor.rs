@@ -124,6 +124,7 @@ async fn spawn(settings: &NodeSettings) -> anyhow::Result<(Node, Vec<Multiaddr>)
     loop {
         let change = |config: &mut Config| {
             config.data = data.clone();
+            config.records_mesh = false;
             config.listen.retain(|address| !taken.contains(address));
         };
         let error = match start::spawn(settings, change).await {
