@@ -17,7 +17,7 @@ x-settings: &settings
   AETHER_CLUSTER__STORES: default
 
 x-node: &node
-  image: ${AETHER_IMAGE:-localhost/aether:0.1.2}
+  image: ${AETHER_IMAGE:-localhost/aether:0.2.0}
   restart: unless-stopped
   read_only: true
   tmpfs: [/tmp]
