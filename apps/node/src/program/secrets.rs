@@ -30,6 +30,8 @@ pub(super) fn is_secret(command: &str, arg: &Arg) -> bool {
     let is_text = arg.get_value_parser().type_id() != TypeId::of::<PathBuf>();
     match (command, name.filter(|_| is_text && arg.get_action().takes_values())) {
         ("join", Some("LINE")) | ("revoke", Some("WHAT")) => true,
+        // A ledger's token is a currency.
+        (_, Some("TOKEN")) if arg.get_long() == Some("of") => false,
         (_, name) => name.is_some_and(|name| NAMES.contains(&name)),
     }
 }

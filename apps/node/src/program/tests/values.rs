@@ -95,8 +95,8 @@ fn every_argument_takes_the_spellings_of_its_kind() {
 
 #[test]
 fn every_argument_that_may_be_a_secret_is_hidden() {
-    // These only mention a secret, or ask for one to be made.
-    let harmless: [&str; 0] = [];
+    // The help of these only mentions a secret.
+    let harmless = ["access", "allow", "api-auth", "app", "expires", "of", "term", "what"];
     let root = command_line();
     let mut shown = Vec::new();
     for (path, command) in walk(&root, &[]) {
@@ -109,7 +109,7 @@ fn every_argument_that_may_be_a_secret_is_hidden() {
             if arg.get_value_parser().type_id() != TypeId::of::<PathBuf>()
                 && words.iter().any(|word| text.contains(word))
                 && !is_secret(command.get_name(), arg)
-                && !harmless.contains(&name.as_str())
+                && !harmless.contains(&arg.get_long().unwrap_or(arg.get_id().as_str()))
             {
                 shown.push(format!("{name}: {help}"));
             }
