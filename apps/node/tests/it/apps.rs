@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use crate::support::{Node, http, output, stderr, stdout};
+use crate::support::{Node, aether, http, output, stderr, stdout, until};
 
 fn ok(node: &Node, line: &str) -> String {
     let done = output(&mut node.aether(&line.split_whitespace().collect::<Vec<_>>()));
@@ -45,4 +45,30 @@ async fn earlier_releases_are_withdrawn_also_where_that_release_was_missed() {
         assert!(!serves(node, "secret").await && !serves(node, "second").await);
         assert!(serves(node, "fourth").await && serves(node, "fifth").await);
     }
+}
+
+/// Starts the node of a new account, whose mesh is private.
+async fn of_new_account() -> Node {
+    let home = tempfile::tempdir().unwrap();
+    Node::start_unnamed(aether(home.path()), home, &[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn friends_in_other_meshes_follow_a_link_and_pass_its_releases_on() {
+    let ada = of_new_account().await;
+    let ben = of_new_account().await;
+    let cy = of_new_account().await;
+    let link = publish(&ada, "first", "--link");
+    let ticket = publish(&ada, "second", "");
+    ok(&ben, &format!("app open {link}"));
+    ok(&cy, &format!("app open {ticket}"));
+    assert!(serves(&ben, "second").await && serves(&cy, "second").await);
+    until("the friends to meet", || async { cy.client.peers().await.unwrap().len() == 2 }).await;
+
+    publish(&ada, "third", "");
+    until("the release", || serves(&ben, "third")).await;
+    assert!(!serves(&cy, "third").await, "a ticket stands for one release");
+    drop(ada);
+    ok(&cy, &format!("app open {link}"));
+    assert!(serves(&cy, "third").await);
 }
