@@ -45,6 +45,9 @@ impl PeopleFeature {
     /// Says so if the words wouldn't bring back what this device writes now.
     async fn check_keepers(&self) -> Option<Finding> {
         let mut keepers = self.people.me().filter(|person| !person.spaces.is_empty())?.nodes;
+        if keepers.iter().any(|node| node.peer == self.node.id() && node.is_removed) {
+            return None;
+        }
         keepers.retain(|node| node.kind == NodeKind::Keeper && !node.is_removed);
         if keepers.is_empty() {
             let says = "there is no keeper, so the words recover nothing once all devices are lost";

@@ -22,7 +22,9 @@ const PLACES: [(&str, &str); 9] = [
 /// Returns the numbers of the form 0.x.y in a text.
 fn versions(text: &str) -> impl Iterator<Item = &str> {
     let numbers = text.split(|c: char| !c.is_ascii_digit() && c != '.');
-    numbers.map(|number| number.trim_matches('.')).filter(|number| number.starts_with("0.") && number.matches('.').count() == 2)
+    numbers
+        .map(|number| number.trim_matches('.'))
+        .filter(|number| number.starts_with("0.") && number.matches('.').count() == 2)
 }
 
 #[test]
