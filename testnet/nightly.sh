@@ -48,7 +48,7 @@
 #             git URL; the examples of its manual;
 #             and its nodes in one mesh with today's    AETHER_OLD names its program
 #   chaos     500 new seeds of settings and faults      AETHER_CHAOS_SEEDS
-#             and 200 of edges whose visitors follow DNS; and 200 of private spaces
+#             and 200 each of edges whose visitors follow DNS, private spaces and private meshes
 #   upgrade   five nodes go from the last release to today's under load, and one back
 #   packages  the portable program, each package, the image, the Compose file and the chart
 #   judges    all of CI's judges, of which one run of CI has only a share

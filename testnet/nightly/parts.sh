@@ -19,7 +19,7 @@ rounds=(
     sizes/aether-mesh:5 chaos/edges:4 evm/blocks:2 store/outage:2 kills/steps:3 chaos/private:4
     store/{shards,drill,cluster}:4 kills/disks:4 sizes/aether-node:12 'sizes/*:4' 'values/*:3'
     'spaces/*:4' seeds/years:4 model/states:5 jobs/{seeds,liars}:3 evm/{genesis,calls}:3
-    web/{histories,rolling,hosts}:3 tour/{discovery,5}:8 networks/hosts:5 systems/pure:5
+    web/{histories,rolling,hosts}:3 tour/{discovery,5}:8 networks/hosts:5 systems/pure:5 chaos/meshes:4
     'mutants/*:8' model/ignored:25 manual/pages:25 api/released:30
 )
 
@@ -208,6 +208,7 @@ part_chaos() {
     brief first AETHER_CHAOS_SEED=0 "${search[@]}"
     check edges chaos --edges "$(seeds 200 3)"
     check private chaos --spaces --private "$(seeds 200 2)"
+    long meshes AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/private-mesh.sh "$(seeds 200 20)"
 }
 
 part_upgrade() { check rolling AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/upgrade.sh; }

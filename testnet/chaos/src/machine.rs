@@ -64,6 +64,27 @@ impl Reply {
     }
 }
 
+/// An account of the operating system.
+pub(crate) struct Account {
+    pub(crate) home: PathBuf,
+    /// The id of its user and group, unless those are this process's.
+    pub(crate) user: Option<u32>,
+}
+
+impl Account {
+    /// Makes a command run as this account.
+    pub(crate) fn apply<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        if let Some(user) = self.user {
+            #[cfg(unix)]
+            std::os::unix::process::CommandExt::uid(command, user);
+            #[cfg(unix)]
+            std::os::unix::process::CommandExt::gid(command, user);
+            command.env("USER", user.to_string());
+        }
+        command.env("HOME", &self.home)
+    }
+}
+
 pub(crate) struct Machine {
     /// The name of the disk's folder, and of the files beside it.
     pub(crate) name: String,
@@ -72,6 +93,8 @@ pub(crate) struct Machine {
     pub(crate) role: String,
     /// Variables for the node and its commands.
     pub(crate) variables: Vec<(&'static str, &'static str)>,
+    /// Without one, the node has this process's user, and the seed's folder as its home.
+    pub(crate) account: Option<Account>,
     pub(crate) faketime: Option<String>,
     pub(crate) port: u16,
     pub(crate) api: Api,
@@ -108,6 +131,7 @@ impl Machine {
             program: program.to_owned(),
             role: "run".to_owned(),
             variables: vec![("AETHER_SYSTEM_CONFIG", "")],
+            account: None,
             faketime: None,
             port: port(4100)?,
             api: Api { port: port(7100)?, listener_port: port(8100)?, timeout: http::TIMEOUT },
@@ -145,6 +169,9 @@ impl Machine {
         command.env_clear().env("HOME", env::current_dir()?);
         command.args(["--data", &self.data(), "--config", &self.file("toml")]).stdin(Stdio::null());
         command.envs(self.variables.iter().copied());
+        if let Some(account) = &self.account {
+            account.apply(&mut command);
+        }
         Ok(command)
     }
 

@@ -4,7 +4,7 @@ use std::{fmt, path::Path, process::Command};
 
 use anyhow::{Result, ensure};
 
-use crate::{process::tool, sandbox};
+use crate::{machine::Account, process::tool, sandbox};
 
 /// The error of a run that this machine lacks a tool for.
 #[derive(Debug)]
@@ -30,14 +30,22 @@ pub(crate) const LINUX: Need = Need {
 };
 pub(crate) const NAMESPACES: Need = Need {
     name: "chaos/namespaces",
-    reason: "cuts, narrow links, full disks and edges need iproute2, nftables, and either root or \
-             user namespaces",
+    reason: "cuts, narrow links, full disks, edges and private meshes need iproute2, nftables, \
+             and either root or user namespaces",
     is_met: || sandbox::enter(Path::new("true")).is_some(),
 };
 pub(crate) const CLOCKS: Need = Need {
     name: "chaos/clocks",
     reason: "wrong clocks need faketime",
     is_met: || Command::new("faketime").arg("--version").output().is_ok(),
+};
+pub(crate) const USERS: Need = Need {
+    name: "chaos/users",
+    reason: "only root can give each account a user of its own",
+    is_met: || {
+        let nobody = Account { home: "/".into(), user: Some(65_534) };
+        nobody.apply(&mut Command::new("true")).status().is_ok()
+    },
 };
 pub(crate) const PEBBLE: Need = Need {
     name: "chaos/pebble",

@@ -10,3 +10,4 @@ pub(crate) mod history;
 pub(crate) mod laws;
 pub(crate) mod lease;
 pub(crate) mod plan;
+pub(crate) mod privacy;

@@ -5,7 +5,9 @@
 use std::{
     env,
     ffi::OsString,
-    path::Path,
+    fs,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
     process::{self, Command},
 };
 
@@ -21,6 +23,8 @@ const SETUP: &str = r#"ip link set lo up &&
     mount -t tmpfs tmpfs /dev/shm &&
     nft 'add table inet chaos; add chain inet chaos cuts { type filter hook input priority 0; }' &&
     exec "$@""#;
+/// A folder of the sandbox alone, which every user can reach.
+const PUBLIC: &str = "/dev/shm";
 /// A disk is this large, but takes only as much memory as is written to it.
 const DISK: &str = "size=2g";
 
@@ -67,6 +71,33 @@ pub(crate) struct Endpoint {
 impl Sandbox {
     pub(crate) fn find() -> Option<Self> {
         (process::id() == 1 && tool("nft", &["list table inet chaos"]).is_ok()).then_some(Self(()))
+    }
+
+    /// Goes on in the same folder, but at a path that every user can reach.
+    pub(crate) fn enter_public_folder(self) -> Result<()> {
+        let folder = format!("{PUBLIC}/seed");
+        fs::create_dir(&folder)?;
+        tool("chmod", &["755", "."])?;
+        tool("mount", &["--bind", ".", &folder])?;
+        Ok(env::set_current_dir(folder)?)
+    }
+
+    /// Returns a path of a program that every user can reach.
+    pub(crate) fn publish_program(self, program: &Path, name: &str) -> Result<PathBuf> {
+        let path = format!("{PUBLIC}/{name}");
+        fs::write(&path, "")?;
+        tool("mount", &["--bind", &program.to_string_lossy(), &path])?;
+        Ok(path.into())
+    }
+
+    /// Adds an address to a network with multicast, whose cable leads nowhere else.
+    pub(crate) fn add_address(self, address: Ipv4Addr) -> Result<()> {
+        let ip = |command: &str| tool("ip", &Vec::from_iter(command.split(' '))).map(drop);
+        if ip("link show dev lan").is_err() {
+            ip("link add name lan up type veth peer name cable")?;
+            ip("link set dev cable up")?;
+        }
+        ip(&format!("address replace {address}/24 dev lan"))
     }
 
     pub(crate) fn mount_disk(self, folder: &str) -> Result<()> {

@@ -24,7 +24,7 @@ mod histories;
 mod kills;
 mod store_disks;
 mod upgrade;
-mod writer;
+pub(crate) mod writer;
 
 use std::sync::{Mutex, MutexGuard};
 

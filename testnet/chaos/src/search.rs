@@ -20,8 +20,9 @@ use crate::{
     devices::Devices,
     edges::Edges,
     needs::{self, Need},
+    privacy::World,
     process::tool,
-    proto::{devices, edges, plan::Plan},
+    proto::{devices, edges, plan::Plan, privacy},
     run::{Programs, Run},
     sandbox,
     scenarios::Scenario,
@@ -66,6 +67,9 @@ pub struct Search {
     /// Draw the edges of a site, whose visitors follow DNS; needs namespaces, nftables and pebble
     #[arg(long, conflicts_with_all = ["drill", "spaces", "old"])]
     edges: bool,
+    /// Draw the private meshes of several accounts, with outsiders, tickets and upgrades
+    #[arg(long, conflicts_with_all = ["drill", "spaces", "edges"])]
+    private_mesh: bool,
     /// Print the plans, and run nothing
     #[arg(long)]
     plans: bool,
@@ -115,6 +119,7 @@ impl Search {
             seeds.for_each(|seed| match (self.spaces, self.edges) {
                 (true, _) => println!("{}", self.devices_plan(seed)),
                 (_, true) => println!("{}", edges::Plan::draw(seed)),
+                _ if self.private_mesh => println!("{}", privacy::Plan::draw(seed)),
                 _ => println!("{}", self.plan(seed)),
             });
             return Ok(true);
@@ -127,8 +132,10 @@ impl Search {
         }
         needs::LINUX.require()?;
         let programs = self.programs()?;
-        if self.edges {
+        if self.edges || self.private_mesh {
             needs::NAMESPACES.require()?;
+        }
+        if self.edges {
             needs::PEBBLE.require()?;
         }
         let seeds = Mutex::new(seeds);
@@ -148,7 +155,9 @@ impl Search {
             let written = fs::write(file, serde_json::to_vec(&total)?);
             written.with_context(|| format!("can't write {}", file.display()))?;
         }
-        for (name, count) in total.iter().filter(|(name, _)| self.edges && !name.contains("seeds"))
+        let shows_counts = self.edges || self.private_mesh;
+        for (name, count) in
+            total.iter().filter(|(name, _)| shows_counts && !name.contains("seeds"))
         {
             println!("{count:8} {name}");
         }
@@ -196,6 +205,7 @@ impl Search {
         let outcome = match (self.spaces, self.edges) {
             (true, _) => Devices::new(self.devices_plan(seed), programs)?.perform(),
             (_, true) => Edges::new(edges::Plan::draw(seed), &programs)?.perform(),
+            _ if self.private_mesh => World::new(privacy::Plan::draw(seed), &programs)?.perform(),
             _ => Run::new(self.plan(seed), programs)?.perform(),
         };
         fs::write(TALLY, serde_json::to_vec(&outcome.tally)?)?;
@@ -242,6 +252,7 @@ impl Search {
         words.extend(self.spaces.then(|| "--spaces".to_owned()));
         words.extend(self.private.then(|| "--private".to_owned()));
         words.extend(self.edges.then(|| "--edges".to_owned()));
+        words.extend(self.private_mesh.then(|| "--private-mesh".to_owned()));
 
         let this = env::current_exe()?;
         let file = folder.path().join("history.txt");

@@ -31,6 +31,9 @@ pub(crate) const ALL: [&dyn Workload; 7] = [
     &chain::Chain,
 ];
 
+pub(crate) const STORE: &dyn Workload = &store::Store;
+pub(crate) const LEDGER: &dyn Workload = &ledger::Ledger;
+
 /// The name of the map, ledger or chain.
 pub(crate) const NAME: &str = "chaos";
 

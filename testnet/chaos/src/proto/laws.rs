@@ -31,6 +31,11 @@ pub(crate) enum Law {
     /// This and the next are about the visitors of a site.
     Served,
     Private,
+    /// These four, and the one before, are about private meshes.
+    Met,
+    Shared,
+    Ended,
+    Own,
 }
 
 /// One way to break a law.

@@ -81,7 +81,7 @@ pub(crate) struct Setting {
 
 impl Setting {
     /// Returns a young setting in which all nodes vote.
-    const fn plain(workload: &'static str, family: Family, nodes: usize) -> Self {
+    pub(crate) const fn plain(workload: &'static str, family: Family, nodes: usize) -> Self {
         Self {
             workload,
             family,

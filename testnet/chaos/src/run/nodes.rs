@@ -46,6 +46,14 @@ impl Run {
         if self.plan.setting.pruning == Some(node) {
             settings += "groups.archive = false\n";
         }
+        // A new cluster's node would shut out the last release, which doesn't know this setting.
+        let has_released = self.plan.setting.released.is_some() && self.programs.old.is_some();
+        if has_released
+            && self.plan.setting.is_cluster()
+            && machine.program == self.programs.current
+        {
+            settings += "access.open = true\n";
+        }
         if self.plan.setting.is_cluster() {
             let founders: Vec<_> = (0..self.plan.setting.voters).map(|n| format!("n{n}")).collect();
             settings += &format!(

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{
     clock::PATIENCE,
+    http::Api,
     machine::Machine,
     process::Process,
     report::{Report, float},
@@ -32,6 +33,10 @@ impl Fleet {
         let sandbox = Sandbox::find();
         let report = Report::default();
         Self { name, programs, sandbox, has_own_disks: false, machines: Vec::new(), report }
+    }
+
+    pub(super) fn apis(&self) -> Vec<Api> {
+        self.machines.iter().map(|machine| machine.api).collect()
     }
 
     /// Gives disks that can be filled to the machines that are added from now on.

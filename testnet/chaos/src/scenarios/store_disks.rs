@@ -54,7 +54,7 @@ pub(super) fn run(fleet: &mut Fleet, faults: &[Fault]) -> Result<()> {
     fleet[1].must(&join)?;
     fleet[2].must(&join)?;
     until(|| leader_at(fleet, 0))?;
-    let writer = Writer::start(&fleet.machines, Duration::from_millis(20), Route::InTurn, put);
+    let writer = Writer::start(fleet.apis(), Duration::from_millis(20), Route::InTurn, put);
     writer.advance(LARGE_ROWS)?;
     let mut store = Store { fleet, sandbox, writer };
     for (fault, is_second) in faults.iter().flat_map(|fault| [(*fault, false), (*fault, true)]) {

@@ -50,7 +50,7 @@ pub(super) fn run(fleet: &mut Fleet, options: &Options) -> Result<()> {
     let writers = KINDS.map(|kind| {
         let client = Arc::clone(&client);
         let write = move |api, number| kind.write(&client, api, number);
-        Writer::start(&fleet.machines, PAUSE, Route::AfterFailure, write)
+        Writer::start(fleet.apis(), PAUSE, Route::AfterFailure, write)
     });
     await_writes(&writers)?;
     for node in 0..NODES {

@@ -12,7 +12,6 @@ use super::lock;
 use crate::{
     clock::{self, PATIENCE, real},
     http::Api,
-    machine::Machine,
 };
 
 /// The pause after a failure.
@@ -20,13 +19,13 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// When the client moves on to the next node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Route {
+pub(crate) enum Route {
     InTurn,
     AfterFailure,
 }
 
 /// The client's thread, which runs until [`Writer::finish`] or the end of the scenario.
-pub(super) struct Writer {
+pub(crate) struct Writer {
     state: Arc<Mutex<State>>,
     thread: JoinHandle<()>,
 }
@@ -40,13 +39,12 @@ struct State {
 }
 
 impl Writer {
-    pub(super) fn start(
-        machines: &[Machine],
+    pub(crate) fn start(
+        mut apis: Vec<Api>,
         pause: Duration,
         route: Route,
         write: impl Fn(Api, usize) -> Result<()> + Send + 'static,
     ) -> Self {
-        let mut apis: Vec<Api> = machines.iter().map(|machine| machine.api).collect();
         let state = Arc::<Mutex<State>>::default();
         let shared = Arc::clone(&state);
         let thread = thread::spawn(move || {
@@ -69,18 +67,18 @@ impl Writer {
     }
 
     /// Returns the number of acknowledged writes.
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         lock(&self.state).count
     }
 
     /// Waits until so many more writes are acknowledged.
-    pub(super) fn advance(&self, writes: usize) -> Result<()> {
+    pub(crate) fn advance(&self, writes: usize) -> Result<()> {
         let wanted = self.count() + writes;
         self.wait(|| self.count() >= wanted)
     }
 
     /// Completes the last write, and returns the longest time that any took.
-    pub(super) fn finish(&self) -> Result<Duration> {
+    pub(crate) fn finish(&self) -> Result<Duration> {
         lock(&self.state).is_over = true;
         self.wait(|| self.thread.is_finished())?;
         Ok(lock(&self.state).longest_wait)
