@@ -46,10 +46,10 @@ fn a_failure_of_devices_is_repeated_with_their_flag() {
 }
 
 /// Fails a seed of a mode that may lack its tools, and looks for a step of its plan.
-fn check_failure_with(flag: &str, step: &str) {
+fn check_failure_with(seed: &str, flag: &str, step: &str) {
     let folder = tempfile::tempdir().expect("there is room");
     let folder = folder.path().to_str().expect("the path is text");
-    let (status, text) = chaos(&["7", flag, "--aether", "/bin/sh", "--data", folder]);
+    let (status, text) = chaos(&[seed, flag, "--aether", "/bin/sh", "--data", folder]);
     if status == Some(77) {
         let omission =
             text.lines().find_map(|line| line.strip_prefix("omitted ")?.split_once(": "));
@@ -57,7 +57,7 @@ fn check_failure_with(flag: &str, step: &str) {
         return aether_checks::omit(name, reason);
     }
     assert_eq!(status, Some(1), "{text}");
-    let (_, plan) = chaos(&["7", flag, "--plans"]);
+    let (_, plan) = chaos(&[seed, flag, "--plans"]);
     for part in [&plan, step, "has ended", "Recoverable: ", &format!(" {flag}\n")] {
         assert!(text.contains(part), "no {part:?} in {text}");
     }
@@ -66,13 +66,14 @@ fn check_failure_with(flag: &str, step: &str) {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: seeds run in namespaces")]
 fn a_failure_of_edges_is_repeated_with_their_flag() {
-    check_failure_with("--edges", "Round");
+    check_failure_with("7", "--edges", "Round");
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: seeds run in namespaces")]
 fn a_failure_of_private_meshes_is_repeated_with_their_flag() {
-    check_failure_with("--private-mesh", "Probe");
+    // This seed needs no earlier release.
+    check_failure_with("4", "--private-mesh", "Probe");
 }
 
 #[test]
