@@ -202,6 +202,19 @@ async fn participants_find_each_other_without_the_inviter_and_after_a_move() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_left_a_subject_no_longer_looks_for_its_inviter() {
+    let inviter = with_secret("ada").spawn().await.unwrap();
+    let guest = with_secret("ben").spawn().await.unwrap();
+    let [of_inviter, of_guest] = [&inviter, &guest].map(|node| node.share(subject("a")));
+    link((&guest, &of_guest), (&inviter, &of_inviter)).await;
+    of_guest.forget();
+    inviter.shutdown().await;
+    until("the inviter to be gone", || async { !is_connected(&guest, inviter.id()).await }).await;
+    assert_eq!(guest.missing().await.unwrap().seeds, []);
+    guest.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_outsider_fetches_only_what_its_subject_offers_while_it_is_accepted() {
     let owner = with_secret("ada").spawn().await.unwrap();
     let friend = with_secret("ben").spawn().await.unwrap();

@@ -215,7 +215,7 @@ impl Network {
         };
         self.planner.on_connected(now, peer, dialed.as_ref());
         if is_outsider {
-            self.planner.on_outsider(peer);
+            self.on_outsider(peer);
         }
         self.on_tcp_dial_ended(peer, id);
         self.notify_access(AccessEvent::Connected { peer: key });
@@ -230,6 +230,9 @@ impl Network {
         let Some(state) = self.peers.remove(&peer) else { return };
         self.swarm.behaviour_mut().gossip.remove_explicit_peer(&peer);
         self.planner.on_disconnected(self.clock.now(), peer);
+        if state.is_outsider {
+            self.on_outsider_gone(&peer);
+        }
         self.relays.on_disconnected(&peer);
         let key = state.key;
         self.notify_access(AccessEvent::Disconnected { peer: key });

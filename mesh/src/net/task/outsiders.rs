@@ -28,6 +28,27 @@ impl Network {
         self.introduced = members;
     }
 
+    /// Handles an outsider's connection. If a ticket has led to it, then from now on it is dialed
+    /// only while something is shared with it.
+    pub(super) fn on_outsider(&mut self, peer: PeerId) {
+        self.planner.on_outsider(peer);
+        let Config { seeds, relays, rendezvous, .. } = &self.config;
+        let mut configured = seeds.iter().chain(relays).chain(rendezvous).cloned();
+        if !configured.any(|address| discovery::split_peer(address).1 == Some(peer)) {
+            self.planner.contacts_mut().remove_seeds_of(&peer);
+        }
+    }
+
+    /// Forgets the addresses of an outsider that this node has no reason to dial.
+    pub(super) fn on_outsider_gone(&mut self, peer: &PeerId) {
+        let is_needed = self.gate.is_contact(peer)
+            || self.planner.contacts().is_seed(peer)
+            || !self.address_book.addresses(peer).is_empty();
+        if !is_needed {
+            self.planner.contacts_mut().forget(peer);
+        }
+    }
+
     /// Warns of a seed that has this mesh's id, but not its secret.
     pub(super) fn check_outside_seed(&mut self, peer: PeerId) {
         let links = self.peers.get(&peer).into_iter().flat_map(|peer| peer.connections.values());

@@ -178,6 +178,15 @@ impl<P: Copy + Ord, A: Clone + Ord> Contacts<P, A> {
         seeds.into_iter().for_each(|seed| self.insert_seed(seed));
     }
 
+    /// Makes a peer an ordinary contact, which is no longer dialed for being a seed.
+    pub fn remove_seeds_of(&mut self, peer: &P) {
+        let own = self.given.iter().filter(|(_, named)| *named == Some(*peer));
+        for seed in own.cloned().collect::<Vec<_>>() {
+            self.given.remove(&seed);
+            self.remove_seed(seed);
+        }
+    }
+
     fn remove_seed(&mut self, (address, peer): SeedAddress<P, A>) {
         let Some(peer) = peer else {
             self.seeds.remove(&address);
