@@ -69,7 +69,7 @@ test("a link gives the app's rights, and no fresh invite after an expulsion", as
   await publish(ada, "a");
   await publish(ada, "a", ["space:next"]);
   await bob.aether("app", "open", link, "--accept");
-  assert.equal(await roleIn("next"), null);
+  assert.equal(await roleIn("next"), undefined);
 });
 
 test("a node of another mesh is told both names", async (t) => {
