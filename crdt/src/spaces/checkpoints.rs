@@ -210,7 +210,11 @@ impl Space {
     async fn tend_checkpoints(&self) -> Result<(), CompactError> {
         let is_due = self.visit(|replica, _| {
             let is_behind = replica.sync_peers().any(|peer| peer.is_ahead);
-            replica.needs_survey() && (replica.owns() || !is_behind)
+            let is_due = replica.needs_survey() && (replica.owns() || !is_behind);
+            if is_due {
+                replica.begin_survey();
+            }
+            is_due
         });
         if is_due.await != Some(true) {
             return Ok(());

@@ -137,6 +137,12 @@ impl<B: Base> Replica<B> {
         (is_outdated || has_changed) && !store.is_dropping() && !store.checkpoints().is_unswept()
     }
 
+    /// Notes that a survey begins to read the space. What is removed meanwhile counts towards the
+    /// next one.
+    pub const fn begin_survey(&mut self) {
+        self.checkpointing.removed_before = self.log.store().removed();
+    }
+
     /// Records what [`select`](crate::proto::checkpoint::select) has found. If a checkpoint has
     /// overtaken it, another survey is needed.
     pub fn note_selection(&mut self, now: Time, selection: &Selection) {
@@ -156,7 +162,6 @@ impl<B: Base> Replica<B> {
         self.checkpointing.survey = survey;
         self.checkpointing.added_earlier = later * USUAL_ENTRY_BYTES;
         self.checkpointing.added_before = self.log.store().added();
-        self.checkpointing.removed_before = self.log.store().removed();
         self.checkpointing.is_outdated = false;
         let mut writer = Writer::default();
         writer.u64(survey.live).u64(survey.dead).u64(survey.entries).u64(survey.at.as_number());

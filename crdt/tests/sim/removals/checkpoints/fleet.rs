@@ -93,6 +93,7 @@ impl Fleet {
         self.now = self.now + INTERVAL;
         let owner = &mut self.nodes[0];
         if owner.needs_survey() {
+            owner.begin_survey();
             let Ok(selection) = select(owner.book(), Some(Wall::at((Time::ZERO, WALL), self.now)));
             owner.note_selection(self.now, &selection);
             if owner.should_sign(self.now, &selection) {
@@ -130,6 +131,22 @@ impl Fleet {
         let archive = Export::begin(&self.genesis, disk.clone()).unwrap();
         [stored, archive.map(|Ok(bytes)| bytes.len()).sum(), running, started]
     }
+}
+
+#[test]
+fn removals_during_a_survey_count_towards_the_next() {
+    let mut fleet = Fleet::new(1);
+    let edit = |key: u8, action| Edit::new(map(), [key], action).unwrap();
+    for key in 0..40 {
+        let edits = vec![edit(key, Action::Put(vec![7; 50_000]))];
+        fleet.handle(0, Input::Edit { token: 0, edits });
+    }
+    fleet.nodes[0].begin_survey();
+    let Ok(selection) = select(fleet.nodes[0].book(), None);
+    let edits = (0..40).map(|key| edit(key, Action::Remove)).collect();
+    fleet.handle(0, Input::Edit { token: 0, edits });
+    fleet.nodes[0].note_selection(fleet.now, &selection);
+    assert!(fleet.nodes[0].needs_survey());
 }
 
 #[test]
