@@ -5,7 +5,7 @@ compat=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=${compat%/testnet/compat}
 scratch=$(mktemp -d)
 # shellcheck disable=SC2034
-last_release=1820453ebd604c888c860b9880f67dc3bb6b2c43
+last_release=d76f7a5931183b6435a4ecb6c077d8abaa46beda
 
 # Kills the script's background processes.
 stop_all() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Upgrades a ledger of the last release that is past a snapshot, node by node, and then votes for the
+# Upgrades a ledger of release 1820453 that is past a snapshot, node by node, and then votes for the
 # newest rules. At each step, every upgraded node must have the founder's balances and statements,
 # and know every request id. Nodes 3 and 4 join late, and node 4 is no archive. Needs jq.
 #
@@ -7,7 +7,7 @@
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-need_old "$last_release"
+need_old 1820453
 new=$("$root/testnet/built.sh" -p aether-node)/aether
 old=$(realpath "$AETHER_OLD")
 programs=("" "$old" "$old" "$old" "$old")

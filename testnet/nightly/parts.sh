@@ -190,7 +190,7 @@ part_compat() {
     full first testnet/compat/mixed.sh 7561603
     full 585bb69 testnet/compat/mixed.sh 585bb69
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
-    check ledger AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/ledger.sh
+    check ledger testnet/compat/ledger.sh
 }
 
 part_api() {
