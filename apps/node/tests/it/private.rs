@@ -1,5 +1,7 @@
 //! The default mesh through the program: `aether join`, and `mesh invite`, `close` and `rekey`.
 
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::{fs, path::Path, process::Stdio};
 
 use crate::support::{Node, aether, assert_private, data, failure, output, stderr, stdout, until};

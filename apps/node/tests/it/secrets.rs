@@ -1,5 +1,7 @@
 //! What other users of the machine can see of the program's arguments and files.
 
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::{fs, path::Path, process::Stdio};
 
 use crate::support::{Node, Running, aether, aether_after, output, stderr, stdout, until};

@@ -214,8 +214,7 @@ fn add_services(table: &mut toml::Table, at: impl Fn(Listener) -> String, jobs: 
     });
 }
 
-/// Returns the section `jobs`. Every user of the machine can reach a testnet's APIs, so only the
-/// user's own key may run commands.
+/// Returns the section `jobs`. Only the user's own key may run commands.
 fn job_settings(logs: &Path) -> toml::Table {
     match KeyFlag::usual().load_or_create() {
         Ok(key) => toml::toml! {
