@@ -9,7 +9,8 @@
 //! 3. The cards are stored, and the node stays connected to some participants of each open subject.
 //!
 //! So sharing goes on without the inviter, and after a move. A subject that only members take part
-//! in has no contacts, and costs neither traffic nor writes.
+//! in has no contacts, and costs no traffic. Only their ids are stored, so that one that leaves the
+//! mesh becomes a contact.
 
 mod card;
 mod handle;

@@ -245,6 +245,13 @@ impl Gate {
         self.state().is_some_and(|state| state.connected.contains_key(peer))
     }
 
+    pub(crate) fn connected_outsiders(&self) -> BTreeSet<PeerId> {
+        let Some(state) = self.state() else { return BTreeSet::new() };
+        let outside =
+            state.connected.iter().filter(|(_, peer)| peer.standing == Standing::Outsider);
+        outside.map(|(peer, _)| *peer).collect()
+    }
+
     /// Whether a peer isn't a member. Without a connection, the roster decides.
     pub(crate) fn is_outsider(&self, peer: &PeerId) -> bool {
         self.judge(peer, |standing| *standing == Standing::Outsider)

@@ -79,6 +79,27 @@ async fn read(space: &Space, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_space_of_any_mode_goes_on_with_a_machine_that_has_left_the_mesh() {
+    let desk = Machine::new().await;
+    let laptop = Machine::start(desk.secret.clone(), TempDir::new().unwrap()).await;
+    let modes = [Mode::Open, Mode::Readable, Mode::Granted, Mode::Private];
+    for mode in modes {
+        let ours = desk.spaces.create_as(&format!("{mode:?}"), mode).await.unwrap();
+        write(&laptop.invited(&ours).await, "before").await;
+        read(&ours, "before").await;
+    }
+    let desk = Machine { secret: "another secret".to_owned(), ..desk }.moved().await;
+    desk.node.close_mesh().await.unwrap();
+    let laptop = laptop.moved().await;
+    laptop.node.dial_all(desk.node.addresses().await.unwrap()).await.unwrap();
+    for mode in modes {
+        write(&desk.space(&format!("{mode:?}")).await, "after").await;
+        read(&laptop.space(&format!("{mode:?}")).await, "after").await;
+    }
+    assert!(desk.node.is_outsider(&laptop.id()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_friend_gets_all_of_a_space_of_any_mode() {
     let ada = Machine::new().await;
     let ben = Machine::new().await;

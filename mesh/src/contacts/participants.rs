@@ -1,7 +1,7 @@
 //! What a node knows of the participants in one subject. This does no I/O, and reads no clock.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -47,6 +47,8 @@ struct Exchange {
 #[derive(Debug, Default)]
 pub(super) struct Participants {
     pub(super) contacts: BTreeMap<PeerId, Contact>,
+    /// The mesh's members that were accepted, the latest last. They are as few as the contacts.
+    pub(super) members: VecDeque<PeerId>,
     /// The peers that have proved their right since this node started.
     accepted: BTreeMap<PeerId, Exchange>,
     /// Counts the changes of the cards that this node passes on.
@@ -79,7 +81,32 @@ impl Participants {
             Some(_) => self.remove_contact(&peer),
             None => {}
         }
+        if !self.contacts.contains_key(&peer) && !lacks_secret && !self.members.contains(&peer) {
+            if self.members.len() == MAX_CONTACTS {
+                self.members.pop_front();
+            }
+            self.members.push_back(peer);
+            self.is_unsaved = true;
+        }
         self.is_unsaved || is_new && !self.contacts.is_empty()
+    }
+
+    /// Makes contacts of the members that have turned out to be outsiders now.
+    pub(super) fn on_outsiders(&mut self, outsiders: &BTreeSet<PeerId>, today: u64) {
+        let former = self.members.iter().copied().filter(|peer| outsiders.contains(peer));
+        for peer in former.collect::<Vec<_>>() {
+            self.remove_member(&peer);
+            self.mark_accepted(peer, today);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.contacts.is_empty() && self.members.is_empty()
+    }
+
+    fn remove_member(&mut self, peer: &PeerId) {
+        self.is_unsaved |= self.members.contains(peer);
+        self.members.retain(|member| member != peer);
     }
 
     fn mark_accepted(&mut self, peer: PeerId, today: u64) {
@@ -108,12 +135,14 @@ impl Participants {
 
     pub(super) fn remove(&mut self, peer: &PeerId) {
         self.accepted.remove(peer);
+        self.remove_member(peer);
         self.remove_contact(peer);
     }
 
     pub(super) fn clear(&mut self) {
-        self.is_unsaved |= !self.contacts.is_empty();
+        self.is_unsaved |= !self.is_empty();
         self.contacts.clear();
+        self.members.clear();
         self.accepted.clear();
     }
 

@@ -3,9 +3,10 @@
 //! A stream `contacts/1` carries two frames. The opener sends a CBOR array of the subject and the
 //! cards. The other end answers in the same way if it has accepted the opener for that subject.
 //!
-//! The keyspace `contacts` maps each subject to a CBOR array of peer ids with their contacts.
+//! The keyspace `contacts` maps each subject to two CBOR arrays: peer ids with their contacts, and
+//! the ids of the members that take part.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use aether_core::{
     Time,
@@ -40,7 +41,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type Message = (u64, Vec<Card>);
-type Stored = Vec<(ByteVec, Contact)>;
+type Stored = (Vec<(ByteVec, Contact)>, Vec<ByteVec>);
 type Exchanges = FuturesUnordered<BoxFuture<'static, ()>>;
 
 pub(crate) struct ContactsDriver {
@@ -62,14 +63,19 @@ impl Contacts {
         }
         for row in store.keyspace(KEYSPACE)?.prefix(b"") {
             match row.ok().and_then(|(key, value)| decode(&key, &value)) {
-                Some((subject, contacts)) => {
-                    self.table().entry(subject).or_default().contacts = contacts;
-                }
+                Some((subject, participants)) => drop(self.table().insert(subject, participants)),
                 None => tracing::warn!("ignored an unreadable row of contacts"),
             }
         }
         self.tell_gate();
         Ok(())
+    }
+
+    fn find_former_members(&self) {
+        let outsiders = self.gate.connected_outsiders();
+        if !outsiders.is_empty() {
+            self.table().values_mut().for_each(|all| all.on_outsiders(&outsiders, today()));
+        }
     }
 
     fn tell_gate(&self) {
@@ -95,7 +101,7 @@ impl Contacts {
 }
 
 impl ContactsDriver {
-    pub(crate) fn new(contacts: Contacts, common: DriverContext, store: Store) -> Self {
+    pub(crate) fn new(contacts: Contacts, common: DriverContext, store: &Store) -> Self {
         Self {
             protocol: streams::protocol(&common.mesh, STREAM).expect("the name is valid"),
             own: Card::sign(&common.key, (common.incarnation, 0), &[]),
@@ -104,7 +110,7 @@ impl ContactsDriver {
             answering: Exchanges::new(),
             contacts,
             common,
-            store,
+            store: store.clone(),
         }
     }
 
@@ -134,6 +140,7 @@ impl ContactsDriver {
                     continue;
                 }
             }
+            self.contacts.find_former_members();
             let now = self.common.clock.now();
             let retry = (!self.save()).then(|| now + RETRY_DELAY);
             wake = self.tell(now).into_iter().chain(retry).min();
@@ -229,7 +236,7 @@ impl ContactsDriver {
     /// Queues the changed subjects for writing, and returns whether that has succeeded.
     fn save(&self) -> bool {
         let mut table = self.contacts.table();
-        table.retain(|_, all| all.handles > 0 || all.is_unsaved || !all.contacts.is_empty());
+        table.retain(|_, all| all.handles > 0 || all.is_unsaved || !all.is_empty());
         if !table.values().any(|participants| participants.is_unsaved) {
             return true;
         }
@@ -237,9 +244,9 @@ impl ContactsDriver {
         let mut batch = Batch::new();
         for (subject, participants) in table.iter().filter(|(_, all)| all.is_unsaved) {
             let key = subject.number().to_be_bytes();
-            match participants.contacts.is_empty() {
+            match participants.is_empty() {
                 true => batch.remove(&keyspace, key),
-                false => batch.put(&keyspace, key, &encode(&participants.contacts)),
+                false => batch.put(&keyspace, key, &encode(participants)),
             };
         }
         let is_queued = self.store.try_commit(batch, Durability::Synced).is_ok();
@@ -255,14 +262,22 @@ fn encode_message(subject: Subject, participants: &Participants, own: Card) -> V
     to_cbor::<Message>(&(subject.number(), cards))
 }
 
-fn encode(contacts: &BTreeMap<PeerId, Contact>) -> Vec<u8> {
-    let stored = contacts.iter().map(|(peer, contact)| (peer.to_bytes().into(), contact.clone()));
-    to_cbor::<Stored>(&stored.collect())
+fn encode(participants: &Participants) -> Vec<u8> {
+    let contacts = participants.contacts.iter();
+    let contacts = contacts.map(|(peer, contact)| (peer.to_bytes().into(), contact.clone()));
+    let members = participants.members.iter().map(|peer| peer.to_bytes().into());
+    to_cbor::<Stored>(&(contacts.collect(), members.collect()))
 }
 
-fn decode(key: &[u8], value: &[u8]) -> Option<(Subject, BTreeMap<PeerId, Contact>)> {
+fn decode(key: &[u8], value: &[u8]) -> Option<(Subject, Participants)> {
     let subject = Subject::from_number(u64::from_be_bytes(key.try_into().ok()?));
-    let stored = from_cbor::<Stored>(value).ok()?.into_iter();
-    let contacts = stored.map(|(peer, contact)| Some((PeerId::from_bytes(&peer).ok()?, contact)));
-    Some((subject, contacts.collect::<Option<_>>()?))
+    let (contacts, members) = from_cbor::<Stored>(value).ok()?;
+    let mut participants = Participants::default();
+    for (peer, contact) in contacts {
+        participants.contacts.insert(PeerId::from_bytes(&peer).ok()?, contact);
+    }
+    for peer in members {
+        participants.members.push_back(PeerId::from_bytes(&peer).ok()?);
+    }
+    Some((subject, participants))
 }

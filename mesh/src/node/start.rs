@@ -205,9 +205,7 @@ fn run(
     let (services_tx, services_rx) = mpsc::channel(256);
     let (blobs_tx, blobs_rx) = mpsc::channel(256);
     let (senders, receivers) = net::EventSenders::new();
-    let queues = event_queues(&senders).with("network_commands", &network_tx);
-    let queues = queues.with("topic_commands", &topics_tx).with("service_commands", &services_tx);
-    registry.register_collector(Box::new(queues.with("blob_commands", &blobs_tx)));
+    register_queues(&mut registry, &senders, (&network_tx, &topics_tx, &services_tx, &blobs_tx));
     let to_others = (senders.services.clone(), senders.blobs.clone());
     let (events, member_events) = broadcast::channel(membership::MAX_UNREAD);
 
@@ -218,27 +216,25 @@ fn run(
     let network = Network::new(swarm, reception.hearing.clone(), config.clone(), parts, senders);
     let topics = TopicsDriver::new(pubsub_config(&config), &common, metrics.clone());
     let services = ServicesDriver::new(config.services.clone(), common.clone(), &mut registry);
-    let blobs =
-        BlobsDriver::new(config.blobs.clone(), common.clone(), blob_store.clone(), &mut registry)
-            .with_contacts(contacts.clone());
+    let blobs = blobs_driver(&config, &common, &blob_store, &contacts, &mut registry);
     let members = roster_driver(&config, &common, &metrics, events, to_others);
-    let (access, access_task) = access_parts
-        .map(|access_parts| access_driver(access_parts, clock, metrics, &network_tx))
-        .unzip();
+    let access = access_parts.map(|parts| access_driver(parts, clock, metrics, &network_tx));
+    let (access, access_task) = access.unzip();
     let join = |name| pubsub::join_internal(topics_tx.clone(), name, config.limits.max_unread);
-    let (announcements, queries) = (join(directory::TOPIC), join(finder::TOPIC));
     let mut tasks = vec![
         spawn(local, "network", network.run(network_rx, status_rx)),
         spawn(local, "topics", topics.run(topics_rx, receivers.topics)),
         spawn(local, "members", members.run(members_rx, receivers.roster)),
-        spawn(local, "services", services.run(services_rx, receivers.services, announcements)),
-        spawn(local, "blobs", blobs.run(blobs_rx, receivers.blobs, queries)),
+        spawn(
+            local,
+            "services",
+            services.run(services_rx, receivers.services, join(directory::TOPIC)),
+        ),
+        spawn(local, "blobs", blobs.run(blobs_rx, receivers.blobs, join(finder::TOPIC))),
     ];
     tasks.extend(access_task.map(|task| spawn(local, "access", task)));
-    if private.is_some() {
-        let driver = ContactsDriver::new(contacts.clone(), common, store.clone());
-        tasks.push(spawn(local, "contacts", driver.run(addresses)));
-    }
+    let sharing = private.is_some().then(|| ContactsDriver::new(contacts.clone(), common, &store));
+    tasks.extend(sharing.map(|driver| spawn(local, "contacts", driver.run(addresses))));
     tracing::info!(peer = %local, mesh = %mesh.short(), "node started");
     let inner = Arc::new(Inner {
         key,
@@ -266,13 +262,38 @@ fn run(
     Node { guard: Some(Arc::new(ShutdownGuard::new(&inner))), inner, _subsystem: None }
 }
 
-/// Returns the queues from the network to the other drivers, for the metrics.
-fn event_queues(senders: &net::EventSenders) -> Queues {
-    Queues::default()
+fn blobs_driver(
+    config: &Config,
+    common: &DriverContext,
+    store: &BlobStore,
+    contacts: &Contacts,
+    registry: &mut Registry,
+) -> BlobsDriver {
+    BlobsDriver::new(config.blobs.clone(), common.clone(), store.clone(), registry)
+        .with_contacts(contacts.clone())
+}
+
+/// Has the metrics show the queues to the drivers: of events from the network, and of commands.
+fn register_queues(
+    registry: &mut Registry,
+    senders: &net::EventSenders,
+    (network, topics, services, blobs): (
+        &mpsc::Sender<Command>,
+        &mpsc::Sender<impl Send + 'static>,
+        &mpsc::Sender<impl Send + 'static>,
+        &mpsc::Sender<impl Send + 'static>,
+    ),
+) {
+    let queues = Queues::default()
         .with("topic_events", &senders.topics)
         .with("roster_events", &senders.roster)
         .with("service_events", &senders.services)
         .with("blob_events", &senders.blobs)
+        .with("network_commands", network)
+        .with("topic_commands", topics)
+        .with("service_commands", services)
+        .with("blob_commands", blobs);
+    registry.register_collector(Box::new(queues));
 }
 
 #[expect(clippy::disallowed_methods, reason = "the shutdown joins the drivers")]
