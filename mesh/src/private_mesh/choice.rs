@@ -4,7 +4,7 @@
 //! |---|---|
 //! | which name | the settings; the folder's record; `aether` |
 //! | open or private | `open` in the settings; private if they have a secret; the record, if it is of the same mesh; open if they have a name; private |
-//! | which secret | the settings' secret; their file; the record's secret; the folder's own file; the account's file; a temporary one |
+//! | which secret | the settings' secret; their file; the record's secret; the record's file, if it exists; the folder's own file; the account's file; a temporary one |
 //!
 //! The explicit name `aether` opens a private mesh of that name. A folder without a record keeps
 //! the peers that it remembers.
@@ -12,7 +12,7 @@
 //! The files are the truth: a running node reads them again, since other processes change them.
 
 use std::{
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
     sync::LazyLock,
 };
 
@@ -106,6 +106,9 @@ impl Choice {
             None if self.secret_file.is_some() => (record.given, record.previous) = (None, None),
             _ => {}
         }
+        if let Some(file) = &self.secret_file {
+            record.file = path::absolute(file).ok().and_then(|file| Some(file.to_str()?.into()));
+        }
         record
     }
 
@@ -120,7 +123,7 @@ impl Choice {
             record.kept = remembered().iter().map(|peer| peer.to_bytes().into()).collect();
         }
         if !record.is_open && record.given.is_none() || self.secret_file.is_some() {
-            self.create_file()?;
+            self.create_file(&record)?;
         }
         if stored.as_ref() != Some(&record) {
             self.store(&record)?;
@@ -129,21 +132,24 @@ impl Choice {
     }
 
     /// Makes sure that there is a file with a secret, if there is a place for one.
-    fn create_file(&mut self) -> Result<(), SecretError> {
-        let Some(file) = self.file() else { return Ok(()) };
+    fn create_file(&mut self, record: &Record) -> Result<(), SecretError> {
+        let Some(file) = self.file(record) else { return Ok(()) };
+        // A secret that is there, but can't be read, is no reason to begin another mesh.
+        let may_move = Some(&file) == self.account_file.as_ref() && !file.exists();
         match SecretFile::load_or_create(&file) {
-            Err(error @ SecretError::File { .. }) if Some(&file) == self.account_file.as_ref() => {
+            Err(error @ SecretError::File { .. }) if may_move => {
                 tracing::info!(%error, "the home folder is unusable: this node has its own secret");
                 self.account_file = None;
-                self.create_file()
+                self.create_file(record)
             }
             result => result.map(drop),
         }
     }
 
-    fn file(&self) -> Option<PathBuf> {
+    fn file(&self, record: &Record) -> Option<PathBuf> {
         let own = self.data.as_deref().map(secret_file::of_folder);
-        let existing = own.clone().filter(|own| own.exists());
+        let recorded = record.file.as_ref().map(PathBuf::from);
+        let existing = recorded.into_iter().chain(own.clone()).find(|file| file.exists());
         self.secret_file.clone().or(existing).or_else(|| self.account_file.clone()).or(own)
     }
 
@@ -157,7 +163,7 @@ impl Choice {
     }
 
     fn chosen(&self, record: Record) -> Result<Chosen, SecretError> {
-        let file = match (&record.given, self.file()) {
+        let file = match (&record.given, self.file(&record)) {
             (Some(given), _) => Some(SecretFile::new(Secret::new(given))),
             (None, _) if record.is_open && self.secret_file.is_none() => None,
             (None, Some(path)) => Some(SecretFile::load(&path)?),
@@ -191,13 +197,17 @@ impl Choice {
 
     /// Replaces the secret by a random one, and closes the mesh.
     pub(crate) fn rekey(&mut self) -> Result<(), SecretError> {
-        if self.decide(self.stored()?.as_ref()).given.is_some() {
+        let record = self.decide(self.stored()?.as_ref());
+        if record.given.is_some() {
             return Err(SecretError::Given);
         }
         self.close()?;
-        let new = SecretFile::random();
+        let file = self.file(&record);
+        // A damaged file must not keep anybody from replacing the secret.
+        let old = file.as_deref().and_then(|path| SecretFile::load(path).ok());
+        let new = old.as_ref().map_or_else(SecretFile::random, SecretFile::successor);
         self.temporary = Some(new.secret.clone());
-        self.file().map_or(Ok(()), |path| new.save(&path))
+        file.map_or(Ok(()), |path| new.save(&path))
     }
 
     /// Returns the file for the secret of a mesh that is to be joined, if nothing is in the way.
@@ -212,13 +222,22 @@ impl Choice {
         } else if joined.name != name || joined.is_open {
             return Err(conflict("the settings choose another mesh: unset mesh and access.open"));
         }
+        let record = self.after_join(name, self.stored()?.as_ref());
         if name != DEFAULT_MESH && self.secret_file.is_none() {
             self.account_file = None;
         } else {
-            self.create_file()?;
+            self.create_file(&record)?;
         }
-        self.stored()?;
-        self.file().ok_or_else(|| conflict("there is no place for its secret: set a data folder"))
+        let file = self.file(&record);
+        file.ok_or_else(|| conflict("there is no place for its secret: set a data folder"))
+    }
+
+    /// Returns the record of a folder that has joined a mesh.
+    fn after_join(&self, name: &str, stored: Option<&Record>) -> Record {
+        let same = stored.filter(|record| record.name == name && !record.is_open);
+        let kept = same.map(|record| record.kept.clone()).unwrap_or_default();
+        let file = same.and_then(|record| record.file.clone());
+        self.decide(Some(&Record { kept, file, ..Record::private(name) }))
     }
 
     /// Stores a mesh's secret in `file`. Returns whether a running node must restart to use it.
@@ -228,16 +247,17 @@ impl Choice {
         file: &Path,
         secret: Secret,
         members: Vec<Multiaddr>,
-    ) -> Result<bool, SecretError> {
+    ) -> Result<bool, JoinError> {
+        if SecretFile::load(file).is_ok_and(|own| own.has_replaced(&secret)) {
+            return Err(JoinError::Replaced { path: file.to_owned() });
+        }
         SecretFile { secret, members }.save(file)?;
         let stored = self.stored()?;
-        let same = stored.as_ref().filter(|record| record.name == name && !record.is_open);
         // A folder of an earlier release keeps its peers at its next start, unless it has a record.
         if stored.is_some() || name != DEFAULT_MESH {
-            let kept = same.map(|record| record.kept.clone()).unwrap_or_default();
-            self.store(&Record { kept, ..Record::private(name) })?;
+            self.store(&self.after_join(name, stored.as_ref()))?;
         }
-        Ok(stored.is_some() && same.is_none())
+        Ok(stored.is_some_and(|record| record.name != name || record.is_open))
     }
 }
 

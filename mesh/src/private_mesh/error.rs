@@ -91,6 +91,17 @@ pub enum JoinError {
          mesh invite` again"
     )]
     Refused,
+    /// The line's mesh has a secret that this machine's has replaced, perhaps after a theft.
+    #[error(
+        "the line's machine still has a secret that `aether mesh rekey` has replaced: run `aether \
+         mesh invite` here instead, and paste the line there; to go back to the old secret, delete \
+         {} and join by a new line",
+        path.display()
+    )]
+    Replaced {
+        /// The file of this machine's secret.
+        path: PathBuf,
+    },
     /// The secret can't be stored.
     #[error(transparent)]
     Secret(#[from] SecretError),

@@ -31,6 +31,9 @@ pub(super) struct Record {
     /// The ids of the peers that are members by their keys.
     #[n(5)]
     pub(super) kept: Vec<ByteVec>,
+    /// The secret's file, if the settings have named one.
+    #[n(6)]
+    pub(super) file: Option<String>,
 }
 
 fn path(data: &Path) -> PathBuf {
@@ -47,6 +50,7 @@ impl Record {
             given: None,
             previous: None,
             kept: Vec::new(),
+            file: None,
         }
     }
 

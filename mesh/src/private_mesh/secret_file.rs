@@ -1,11 +1,15 @@
 //! The file of a secret. Its first line is the secret. Each further line is the address of a member
 //! through which the machine has joined.
+//!
+//! A secret that replaces another ends with that one's fingerprint, after a dot, and then with
+//! those of the earlier ones. So every machine that has it can tell a secret that may be stolen.
 
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
 };
 
+use aether_core::Domain;
 use aether_store::files::{self, Readers};
 use data_encoding::HEXLOWER;
 use libp2p::Multiaddr;
@@ -15,6 +19,9 @@ use super::SecretError;
 use crate::gate::Secret;
 
 const MIN_LEN: usize = 16;
+const FINGERPRINT: Domain = Domain::new("aether 2027-01 mesh secret fingerprint v1");
+/// The number of replaced secrets that a secret names.
+const MAX_REPLACED: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SecretFile {
@@ -45,6 +52,10 @@ pub(super) fn random_bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
+fn fingerprint(secret: &Secret) -> String {
+    HEXLOWER.encode(&FINGERPRINT.hash(secret.text().as_bytes()).as_bytes()[..8])
+}
+
 impl SecretFile {
     pub(super) fn new(secret: Secret) -> Self {
         Self { secret, members: Vec::new() }
@@ -52,6 +63,25 @@ impl SecretFile {
 
     pub(super) fn random() -> Self {
         Self::new(Secret::new(&HEXLOWER.encode(&random_bytes::<32>())))
+    }
+
+    /// Returns a random secret to replace this one.
+    pub(super) fn successor(&self) -> Self {
+        let earlier = self.replaced().take(MAX_REPLACED - 1).map(|print| format!(".{print}"));
+        let earlier: String = earlier.collect();
+        let new = Self::random().secret;
+        Self::new(Secret::new(&format!("{}.{}{earlier}", new.text(), fingerprint(&self.secret))))
+    }
+
+    pub(super) fn has_replaced(&self, secret: &Secret) -> bool {
+        self.replaced().any(|print| print == fingerprint(secret))
+    }
+
+    /// Returns the fingerprints. A secret that a user chose may have dots too, so only parts of
+    /// their length count.
+    fn replaced(&self) -> impl Iterator<Item = &str> {
+        let is_print = |part: &&str| HEXLOWER.decode(part.as_bytes()).is_ok_and(|of| of.len() == 8);
+        self.secret.text().split('.').skip(1).filter(is_print)
     }
 
     /// Reads the file. Creates it first if it is missing, unless another process is faster.

@@ -157,6 +157,53 @@ fn settings_that_would_undo_a_join_refuse_it() {
     }
 }
 
+fn join(home: &TempDir, secret: &Secret) -> Result<bool, JoinError> {
+    let mut joining = choice(home, BARE);
+    let file = joining.prepare_join("aether")?;
+    joining.join("aether", &file, secret.clone(), Vec::new())
+}
+
+fn secret_of(home: &TempDir) -> Secret {
+    start(home, BARE).terms.unwrap().secret
+}
+
+#[test]
+fn no_line_brings_a_replaced_secret_back() {
+    let [desk, phone] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let mut replaced = Vec::new();
+    for _ in 0..3 {
+        replaced.push(secret_of(&desk));
+        choice(&desk, BARE).rekey().unwrap();
+    }
+    let current = secret_of(&desk);
+    join(&phone, &current).unwrap();
+    for home in [&desk, &phone] {
+        for old in &replaced {
+            assert!(matches!(join(home, old), Err(JoinError::Replaced { .. })));
+        }
+        assert_eq!(secret_of(home), current);
+    }
+}
+
+#[test]
+fn a_folder_remembers_the_file_of_its_secret() {
+    let home = tempfile::tempdir().unwrap();
+    let secret_file = Some(home.path().join("given"));
+    let mut with_file = Choice { secret_file, ..choice(&home, BARE) };
+    assert_eq!(with_file.start(Vec::new).unwrap().terms.unwrap().secret, secret_of(&home));
+    let secret = Secret::new("the secret of the inviter");
+    join(&home, &secret).unwrap();
+    assert_eq!(with_file.reload().unwrap().unwrap().terms.unwrap().secret, secret);
+}
+
+#[test]
+fn an_unreadable_secret_begins_no_other_mesh() {
+    let home = tempfile::tempdir().unwrap();
+    fs::create_dir(home.path().join("aether.secret")).unwrap();
+    let error = choice(&home, BARE).start(Vec::new).unwrap_err().to_string();
+    assert!(error.contains("aether.secret"), "{error}");
+}
+
 #[test]
 fn a_damaged_file_stops_the_start_instead_of_changing_the_mesh() {
     for file in ["data/mesh.record", "aether.secret"] {

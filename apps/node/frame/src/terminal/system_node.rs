@@ -77,6 +77,21 @@ pub fn check_user(data: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Keeps root from replacing files of another user's node, which couldn't read them any more.
+#[cfg(unix)]
+pub fn check_owner(data: &Path) -> anyhow::Result<()> {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let owner = data.join("identity.key").metadata().map_or(0, |key| key.uid());
+    anyhow::ensure!(
+        !rustix::process::geteuid().is_root() || owner == 0,
+        "the node in {} runs as user {owner}, who couldn't read the files that root writes: run \
+         the command as that user, or with `sudo -u '#{owner}'`",
+        data.display()
+    );
+    check_user(data)
+}
+
 /// A stopped node counts too: commands that are meant for it must not reach another.
 fn has_own(common: &Common) -> bool {
     let has_node = |data: &Path| data.join("identity.key").exists() || ApiFile::path(data).exists();

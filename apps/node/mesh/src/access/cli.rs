@@ -67,7 +67,7 @@ pub enum Mesh {
         admin: AdminFolder,
         #[command(flatten)]
         granted: GrantArgs,
-        /// How long the invite is valid
+        /// How long a closed mesh's invite is valid
         #[arg(long, value_name = "TIME", default_value = INVITE_LIFETIME, value_parser = lifetime)]
         expires: Duration,
         /// Nodes to bootstrap from [default: the local node and members known to it]
@@ -156,7 +156,7 @@ pub struct AdminFolder {
 /// The role and validity period that an invite or membership grants.
 #[derive(Debug, Args)]
 pub struct GrantArgs {
-    /// Role to grant: reader, writer, validator or admin
+    /// Role to grant in a closed mesh: reader, writer, validator or admin
     #[arg(long, default_value = "writer")]
     #[arg(value_parser = typed::lowercase::<Role>)]
     pub role: Role,

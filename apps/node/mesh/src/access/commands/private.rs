@@ -37,7 +37,8 @@ pub(super) async fn invite(common: &Common, remote: &Remote) -> anyhow::Result<(
     output::line(&format!("aether join {}", made.line))?;
     output::note(
         "\nPaste this on another machine of yours. It works once, within an hour, while this node \
-         runs.\nThat machine can then use all that the mesh has. Give other people tickets instead.",
+         runs.\nThat machine can then use all that the mesh has. Give other people tickets \
+         instead.",
     );
     Ok(())
 }
@@ -56,7 +57,7 @@ pub(crate) async fn join(common: &Common, args: Join) -> anyhow::Result<()> {
         None => common.settings(),
     }?;
     #[cfg(unix)]
-    aether_node_frame::terminal::system_node::check_user(&settings.node.data)?;
+    aether_node_frame::terminal::system_node::check_owner(&settings.node.data)?;
     let text = input::read_ticket(args.line)?;
     // The output of `aether mesh invite` may be piped here whole.
     let line = text.find("aether_").map_or(text.as_str(), |start| &text[start..]);

@@ -10,8 +10,9 @@ use super::Facts;
 const MAX_NAMED: usize = 16;
 
 /// What to do about a peer that is no member, but should be.
-pub(crate) const JOIN_ADVICE: &str = "if it is yours, run `aether mesh invite` there, and paste the \
-    printed line here; in a cluster, give all nodes the same cluster.secret";
+pub(crate) const JOIN_ADVICE: &str = "if it is yours, run `aether mesh invite` on the machine \
+    whose secret is to stay, which is the new one after a rekey, and paste the printed line on the \
+    other; in a cluster, give all nodes the same cluster.secret";
 
 fn name_all(peers: &[PeerId]) -> String {
     let mut names: Vec<String> = peers.iter().take(MAX_NAMED).map(ToString::to_string).collect();
