@@ -216,8 +216,8 @@ impl Node {
         self.accept(name, audience).await
     }
 
-    /// Opens a stream to a member that accepts this name. An unconnected one is dialed if the roster
-    /// or discovery knows its addresses.
+    /// Opens a stream to a member that accepts this name. An unconnected one is dialed if the
+    /// roster or discovery knows its addresses.
     ///
     /// Takes a round trip, or a dial of at most 10 seconds. Cancelling leaves nothing open.
     pub async fn open_stream(&self, peer: PeerId, name: &str) -> Result<Stream, OpenError> {

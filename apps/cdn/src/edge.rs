@@ -291,14 +291,19 @@ impl Edge {
             edge.apply(own, Record::Edge);
         }
         let registration = edge.inner.service.register(&edge, running)?;
-        let mut tasks = JoinSet::new();
-        let span = tracing::info_span!(parent: None, "edge", site = edge.inner.site);
-        let following = edge.clone().apply_changes(changes, Hearing(edge.clone()));
-        tasks.spawn(following.instrument(span.clone()));
-        tasks.spawn(edge.clone().warn_of_rival().instrument(span.clone()));
-        tasks.spawn(edge.clone().keep_copies().instrument(span.clone()));
-        tasks.spawn(edge.clone().keep_checking_origins().instrument(span));
+        let tasks = edge.spawn_tasks(edge.clone().apply_changes(changes, Hearing(edge.clone())));
         Ok((edge, EdgeGuard { registration, _tasks: tasks }))
+    }
+
+    /// Spawns the task that follows the site's records, and the periodic ones.
+    fn spawn_tasks(&self, following: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        let span = tracing::info_span!(parent: None, "edge", site = self.inner.site);
+        tasks.spawn(following.instrument(span.clone()));
+        tasks.spawn(self.clone().warn_of_rival().instrument(span.clone()));
+        tasks.spawn(self.clone().keep_copies().instrument(span.clone()));
+        tasks.spawn(self.clone().keep_checking_origins().instrument(span));
+        tasks
     }
 
     /// Returns this edge's cache.

@@ -74,7 +74,8 @@ pub fn check_name(path: &Path) -> io::Result<()> {
 /// Creates one of several private files with different names in a new folder. Fails if the file
 /// system takes two names for one, as those of macOS and Windows do with `a` and `A`.
 pub fn create_distinct(path: &Path) -> io::Result<File> {
-    private_options().read(true).write(true).create_new(true).open(path).map_err(|error| match error.kind() {
+    let created = private_options().read(true).write(true).create_new(true).open(path);
+    created.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => io::Error::new(
             error.kind(),
             "another file's name differs from it only in case or in the encoding of accents: use a \

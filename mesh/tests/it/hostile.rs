@@ -159,7 +159,7 @@ async fn run(
                         AttackerEvent::Envelope(message.data)
                     }
                     // A node also subscribes to topics of its own, and may announce those first.
-                    gossipsub::Event::Subscribed { topic: theirs, .. } if theirs == topic.hash() => {
+                    gossipsub::Event::Subscribed { topic: hash, .. } if hash == topic.hash() => {
                         AttackerEvent::Subscribed
                     }
                     _ => continue,

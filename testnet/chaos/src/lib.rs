@@ -35,8 +35,8 @@
 //! | `run` | the operator, who carries out one plan |
 //! | `devices` | devices that share a space, which have plans of their own |
 //! | `edges` | the edges of a site, whose visitors follow DNS; they have plans of their own too |
-//! | `privacy` | the private meshes of several accounts, with plans and laws of their own |
 //! | `scenarios` | fixed steps: histories, kills, bad disks and an upgrade |
+//! | `privacy` | the private meshes of several accounts, with plans and laws of their own |
 //! | `search` | the command line, and a process for each seed or scenario |
 
 mod clients;

@@ -63,7 +63,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_writer_with_the_ticket_is_trusted() {
-        let node = Node::spawn(Preset::Local).await.unwrap();
+        // In a private mesh, the callers would be outsiders, since they never connect.
+        let node = Node::builder(Preset::Local).mesh("introductions").spawn().await.unwrap();
         let spaces = Spaces::open(&node).await.unwrap();
         let space = spaces.create_as("shop", Mode::Granted).await.unwrap();
         let cache = EdgeCache::new(Options::default());

@@ -148,7 +148,11 @@ async fn a_results_lost_copy_is_replaced() {
         }
     })
     .await;
-    let status = cluster.run(&count(Map::Words), &[cluster.write("words", "a a\n")]).await;
+    // The broker's node is no worker, and so takes only its own jobs.
+    let input = [cluster.write("words", "a a\n")];
+    let submitted = cluster.jobs[0].submit_files(count(Map::Words), &input, &[], &key()).await;
+    let finished = cluster.jobs[0].finished(submitted.unwrap().id);
+    let status = timeout(DEADLINE, finished).await.unwrap().unwrap();
     let result = status.result.as_ref().unwrap();
     let has_it = |index: &usize| result.holders.contains(&cluster.id(*index));
     let (holders, others): (Vec<_>, Vec<_>) = (1..4).partition(has_it);

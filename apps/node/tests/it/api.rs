@@ -36,6 +36,7 @@ async fn every_route_is_described_and_answers() {
     // Skip routes that this generic check doesn't fit. Blob routes reject a bad id first, and an
     // empty body is a valid blob but not a valid archive. No app, space, map, group, ledger,
     // chain, site, person or broker exists yet, `namesakes` needs a name, and `gather` a path.
+    // The mesh isn't private.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
         let described = document["paths"][path].to_string();
@@ -45,6 +46,7 @@ async fn every_route_is_described_and_answers() {
             || path.ends_with("/gather")
             || path.starts_with("/v1/blobs")
             || path.starts_with("/v1/cdn")
+            || path.starts_with("/v1/mesh")
             || path == "/v1/person"
             || path.contains("{app}")
             || path.contains("{space}")
@@ -64,8 +66,9 @@ async fn every_route_is_described_and_answers() {
         if operations.contains_key("post") {
             let status = http.post(&url).send().await.unwrap().status();
             let expected = match path.as_str() {
-                // This one takes no body.
+                // These take no body.
                 "/v1/replication/clock" => StatusCode::NO_CONTENT,
+                "/v1/replication/handover" => StatusCode::OK,
                 _ => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             };
             assert_eq!(status, expected, "{path}");

@@ -33,7 +33,7 @@ async fn a_space_moves_to_another_node_in_a_file() {
     let done = run(&here, &["export", "guests", path, "-o", "json"]);
     let printed: Value = serde_json::from_str(&stdout(&done)).unwrap();
     let size = std::fs::metadata(path).unwrap().len();
-    assert_eq!(printed, json!({ "file": path, "entries": 3, "evidence": 0, "bytes": size }));
+    assert_eq!(printed, json!({ "file": path, "entries": 4, "evidence": 0, "bytes": size }));
     let there_already = failure(&run(&here, &["export", "guests", path]), 1);
     assert!(there_already.contains("--force"), "{there_already}");
     assert!(run(&here, &["export", "guests", path, "--force"]).status.success());
@@ -53,13 +53,13 @@ async fn a_space_moves_to_another_node_in_a_file() {
     assert!(none.contains("not a space archive"), "{none}");
     let done = import(&whole);
     assert!(done.status.success(), "{done:?}");
-    assert!(stderr(&done).contains("0 entries imported, 3 already present"), "{done:?}");
+    assert!(stderr(&done).contains("0 entries imported, 4 already present"), "{done:?}");
     assert_eq!(state(&there).await, state(&here).await);
     let again = run(&there, &["import", path, "-o", "json"]);
     let printed: Value = serde_json::from_str(&stdout(&again)).unwrap();
     assert_eq!(
         (&printed["known"], &printed["taken"], &printed["left"]),
-        (&json!(3), &json!(0), &json!(0))
+        (&json!(4), &json!(0), &json!(0))
     );
     assert_eq!(printed["space"]["id"], json!(stdout(&done).trim()));
 }

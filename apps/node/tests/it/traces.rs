@@ -109,7 +109,8 @@ async fn a_request_through_an_edge_two_services_a_store_and_a_task_is_one_trace(
     // This is the only test that installs a sink. With a ratio of 0, the others record nothing.
     let sink = traces::install(Options::sampling(0.0)).unwrap();
     let collector = Collector::start().await;
-    let settings = "sample = 0\n[queue]\ngateway = true";
+    // The API is the edge's origin, and gives a proxy's requests no trust by default.
+    let settings = "sample = 0\n[queue]\ngateway = true\n[api]\nauth = 'none'";
     let mut node = start("one trace", &collector, settings, &["--etcd", "127.0.0.1:0"]).await;
     run(&node, &["kv", "create", "--members", "1"]);
     run(&node, &["queue", "create", "--members", "1"]);

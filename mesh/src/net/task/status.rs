@@ -113,7 +113,7 @@ pub(crate) enum Query {
     Reservations(oneshot::Sender<BTreeMap<PeerId, Reservation>>),
     Missing(oneshot::Sender<Missing>),
     Streams(oneshot::Sender<BTreeMap<String, bool>>),
-    /// Asks for the addresses of this machine at which the node listens, the farthest-reaching first.
+    /// Asks for the machine's addresses at which the node listens, the farthest-reaching first.
     Listeners(oneshot::Sender<Vec<Multiaddr>>),
 }
 

@@ -186,16 +186,14 @@ mod tests {
 
     #[test]
     #[cfg_attr(windows, ignore = "needs Unix: file modes")]
-    fn permissions_are_private_kept_or_the_default() {
+    fn permissions_are_private_or_kept() {
         #[cfg(unix)]
         {
             use std::os::unix::fs::PermissionsExt as _;
             let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-            let (folder, path) = target();
-            let plain = folder.path().join("plain");
-            fs::write(&plain, "").unwrap();
+            let (_folder, path) = target();
             AtomicFile::keeping_permissions(&path).unwrap().commit().unwrap();
-            assert_eq!(mode(&path), mode(&plain));
+            assert_eq!(mode(&path), 0o600);
             fs::set_permissions(&path, fs::Permissions::from_mode(0o460)).unwrap();
             AtomicFile::keeping_permissions(&path).unwrap().commit().unwrap();
             assert_eq!(mode(&path), 0o460);

@@ -31,7 +31,7 @@ pub struct NodeSettings {
 /// What a cluster's settings say about its mesh.
 #[derive(Clone)]
 pub struct ClusterMesh {
-    /// Derived from the cluster's secret, so that a machine that joins by a line doesn't learn that.
+    /// Derived from the cluster's secret, which a machine that joins by a line must not learn.
     pub(crate) secret: String,
     pub(crate) founders: Vec<PeerId>,
 }
@@ -268,8 +268,8 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "mesh",
-        "The name of an open mesh, which anybody can join who knows it, or of a cluster's. Default: \
-         the data folder's last mesh, or else this account's private one.",
+        "The name of an open mesh, which anybody can join who knows it, or of a cluster's. \
+         Default: the data folder's last mesh, or else this account's private one.",
         "\"shop\"",
     ),
     key(

@@ -163,6 +163,7 @@ pub const RELEASES: &[Release] = &[
             "evm.stale_reads",
             "jobs.name",
             "keeper",
+            "metrics.trust_network",
             "raft",
             "relay",
         ],
@@ -184,7 +185,12 @@ pub const RELEASES: &[Release] = &[
         follows_recoveries: true,
         has_new_rules: true,
         has_newer_rules: false,
-        lacks_settings: &["access.open", "access.secret_file", "attachments.person_quota"],
+        lacks_settings: &[
+            "access.open",
+            "access.secret_file",
+            "attachments.person_quota",
+            "metrics.trust_network",
+        ],
         avoid: &[
             PRIVACY,
             "expelling members of spaces: if a node keeps their writes, that release can't open \
@@ -198,7 +204,7 @@ pub const RELEASES: &[Release] = &[
         follows_recoveries: true,
         has_new_rules: true,
         has_newer_rules: true,
-        lacks_settings: &["access.open", "access.secret_file"],
+        lacks_settings: &["access.open", "access.secret_file", "metrics.trust_network"],
         avoid: &[PRIVACY],
     },
 ];

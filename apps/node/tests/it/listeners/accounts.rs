@@ -84,14 +84,15 @@ const GUARDED: [Guarded; 7] = [
 ];
 
 /// The other settings with a socket address. Their listeners take no client for the node's user.
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 9] = [
     "apps.edge_listen",
     "apps.listen",
     "cdn.listen",
     "cdn.redirect",
     "edge.dns",
     "evm.listen",
-    // These name servers, not listeners.
+    // These are addresses to connect to, not listeners.
+    "nats.advertise",
     "network.dns_server",
     "traces.endpoint",
 ];
