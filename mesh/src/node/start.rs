@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     access::{self, AccessDriver, Admission, EnterError},
-    blobs::{BlobStore, BlobsDriver, BlobsEvent, proto::finder},
+    blobs::{BlobStore, BlobsDriver, proto::finder},
     common::clock::Clock,
     config::Config,
     contacts::{Contacts, ContactsDriver},
@@ -45,7 +45,7 @@ use crate::{
     },
     private_mesh::{Chosen, Line},
     pubsub::{self, LargeMessages, TopicsDriver},
-    services::{ServicesDriver, ServicesEvent, proto::directory},
+    services::{ServicesDriver, proto::directory},
 };
 
 /// Starts the drivers. Boxed, so that the swarm is compiled once in this crate rather than in every
@@ -206,31 +206,27 @@ fn run(
     let (blobs_tx, blobs_rx) = mpsc::channel(256);
     let (senders, receivers) = net::EventSenders::new();
     register_queues(&mut registry, &senders, (&network_tx, &topics_tx, &services_tx, &blobs_tx));
-    let to_others = (senders.services.clone(), senders.blobs.clone());
     let (events, member_events) = broadcast::channel(membership::MAX_UNREAD);
 
     let (mesh, network) = (config.genesis.mesh_id(), network_tx.clone());
     let common = DriverContext { mesh, key: key.clone(), incarnation, clock, network };
+    let members = roster_driver(&config, &common, &metrics, events, &senders);
     let gate = parts.gate.clone();
     let addresses = parts.addresses.subscribe();
     let network = Network::new(swarm, reception.hearing.clone(), config.clone(), parts, senders);
     let topics = TopicsDriver::new(pubsub_config(&config), &common, metrics.clone());
     let services = ServicesDriver::new(config.services.clone(), common.clone(), &mut registry);
     let blobs = blobs_driver(&config, &common, &blob_store, &contacts, &mut registry);
-    let members = roster_driver(&config, &common, &metrics, events, to_others);
     let access = access_parts.map(|parts| access_driver(parts, clock, metrics, &network_tx));
     let (access, access_task) = access.unzip();
     let join = |name| pubsub::join_internal(topics_tx.clone(), name, config.limits.max_unread);
+    let (announcements, queries) = (join(directory::TOPIC), join(finder::TOPIC));
     let mut tasks = vec![
         spawn(local, "network", network.run(network_rx, status_rx)),
         spawn(local, "topics", topics.run(topics_rx, receivers.topics)),
         spawn(local, "members", members.run(members_rx, receivers.roster)),
-        spawn(
-            local,
-            "services",
-            services.run(services_rx, receivers.services, join(directory::TOPIC)),
-        ),
-        spawn(local, "blobs", blobs.run(blobs_rx, receivers.blobs, join(finder::TOPIC))),
+        spawn(local, "services", services.run(services_rx, receivers.services, announcements)),
+        spawn(local, "blobs", blobs.run(blobs_rx, receivers.blobs, queries)),
     ];
     tasks.extend(access_task.map(|task| spawn(local, "access", task)));
     let sharing = private.is_some().then(|| ContactsDriver::new(contacts.clone(), common, &store));
@@ -321,7 +317,7 @@ fn roster_driver(
     common: &DriverContext,
     metrics: &Metrics,
     events: broadcast::Sender<MemberEvent>,
-    (services, blobs): (mpsc::Sender<ServicesEvent>, mpsc::Sender<BlobsEvent>),
+    senders: &net::EventSenders,
 ) -> RosterDriver {
     let profile = Profile { agent: config.agent.clone(), ..Profile::default() };
     let (roster, key) = (config.roster.clone(), common.key.clone());
@@ -333,8 +329,8 @@ fn roster_driver(
         metrics: metrics.clone(),
         network: common.network.clone(),
         events,
-        services,
-        blobs,
+        services: senders.services.clone(),
+        blobs: senders.blobs.clone(),
     }
 }
 
