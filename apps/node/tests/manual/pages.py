@@ -143,7 +143,12 @@ def has_new_examples(page: Path, commit: str) -> bool:
     """Whether a page is typed otherwise than at a commit. Without a commit, every page is."""
     show = ["git", "-C", ROOT, "show", f"{commit}:{page.resolve().relative_to(ROOT).as_posix()}"]
     before = subprocess.run(show, capture_output=True, text=True, check=False).stdout
-    return not commit or script(before) != script(page.read_text())
+    try:
+        typed_before = script(before)
+    except SystemExit:
+        # The page was faulty then.
+        return True
+    return not commit or typed_before != script(page.read_text())
 
 
 def pages_of_turn(pages: list[Path], turn: int, since: str | None) -> list[Path]:

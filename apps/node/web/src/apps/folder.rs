@@ -95,7 +95,9 @@ pub async fn upload(
     let send = async |content: Vec<u8>| {
         let entry = Entry { id: BlobId::of(&content), size: content.len() as u64 };
         if !kept.contains(&entry.id.to_string()) {
-            client.send(client.request(Method::POST, &["blobs"], &[])?.body(content)).await?;
+            // The app pins its releases, and deletes the old ones.
+            let request = client.request(Method::POST, &["blobs"], &[("cache", &true)])?;
+            client.send(request.body(content)).await?;
         }
         anyhow::Ok(entry)
     };

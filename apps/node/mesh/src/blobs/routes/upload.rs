@@ -30,6 +30,7 @@ use crate::blobs::Api;
 #[serde(default)]
 pub(super) struct UploadQuery {
     pin: Option<String>,
+    cache: bool,
 }
 
 /// Adds the request body, or the files of a form, as blobs. Responds once they are synced to disk.
@@ -37,7 +38,11 @@ pub(super) struct UploadQuery {
 /// A form with one file yields that file's blob. A form with several files yields a collection
 /// keyed by file name, as if a folder had been added, and the response lists each file's blob.
 #[utoipa::path(post, path = "/v1/blobs", operation_id = "uploadBlob",
-    params(("pin" = Option<String>, Query, description = "Pin the blob under this name.")),
+    params(
+        ("pin" = Option<String>, Query, description = "Pin the blob under this name."),
+        ("cache" = Option<bool>, Query,
+            description = "Leave out the pin `added`, so that the blob may be evicted."),
+    ),
     request_body(content(
         (Vec<u8> = "application/octet-stream"),
         (BlobForm = "multipart/form-data"),
@@ -50,20 +55,22 @@ pub(super) struct UploadQuery {
     ))]
 pub(super) async fn add(
     State(api): State<Api>,
-    Query(UploadQuery { pin }): Query<UploadQuery>,
+    Query(UploadQuery { pin, cache }): Query<UploadQuery>,
     headers: HeaderMap,
     mut body: Body,
 ) -> Result<Json<BlobUploaded>, Problem> {
     let _permit = api.transfer_permit().await?;
-    let blobs = api.node().blobs();
+    let blobs = if cache { api.node().blobs().as_cache() } else { api.node().blobs() };
     // Holding the `Added` values prevents eviction until a form's files are pinned.
     let (added, files) = match Form::from_body(&headers, &mut body)? {
         Some(form) => store_form(&blobs, form).await?,
         None => (store_body(&blobs, &mut body.into_data_stream()).await?, Vec::new()),
     };
-    if let Some(pin) = pin {
-        let reach = if files.is_empty() { PinScope::Blob } else { PinScope::Collection };
-        blobs.pin(added.id(), &pin, reach).await.map_err(refused)?;
+    let reach = if files.is_empty() { PinScope::Blob } else { PinScope::Collection };
+    // A form's collection is added as plain bytes, whose pin doesn't hold its files.
+    let of_form = (!cache && !files.is_empty()).then_some(ADDED_PIN);
+    for pin in pin.as_deref().into_iter().chain(of_form) {
+        blobs.pin(added.id(), pin, reach).await.map_err(refused)?;
     }
     let content = files.iter().map(|(name, added)| {
         let id = added.id().to_string();
@@ -101,9 +108,7 @@ async fn store_form(
         folder.insert(name, entry).map_err(refused)?;
     }
     let encoded = folder.encode().map_err(refused)?;
-    let added = blobs.add_bytes(encoded).await.map_err(refused)?;
-    blobs.pin(added.id(), ADDED_PIN, PinScope::Collection).await.map_err(refused)?;
-    Ok((added, files))
+    Ok((blobs.add_bytes(encoded).await.map_err(refused)?, files))
 }
 
 async fn store_body<S, E>(blobs: &Blobs, body: &mut S) -> Result<Added, Problem>
