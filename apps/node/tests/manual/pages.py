@@ -22,7 +22,9 @@ BLOCK = re.compile(
     re.DOTALL,
 )
 EXPECT = re.compile(r"<!-- expect (\d+):(.*?)-->", re.DOTALL)
-SERVER = re.compile(r"(aether (run|cdn run|evm dev|testnet up(?!.*--detach))|npm run dev)\b")
+SERVER = re.compile(
+    r"(HOME=\S+ )?(aether (run|cdn run|evm dev|testnet up(?!.*--detach))|npm run dev)\b"
+)
 PROJECT = re.compile(r"(?:[A-Z_]+=\S+ )*(?:cargo |(?P<script>(?:\./)?(?:testnet|\.ci)/\S+))")
 SAVED = re.compile(r"Save this as `([\w./]+)`:$")
 TESTNET = re.compile(r"\[testnet\]\([\w./]*testnet\.md\)[^.]*:\n\n```")

@@ -16,18 +16,18 @@ open_testnet() {
 own_terminal() { unset AETHER_DATA; }
 testnet_terminal() { eval "$(aether testnet env)"; }
 
-# Starts a command that runs until Ctrl-C, and waits for its banner. Unless it has a data folder of
-# its own, it takes the place of the one before.
+# Starts a command that runs until Ctrl-C, and waits for its banner. Unless it has a data folder or
+# a home of its own, it takes the place of the one before.
 serve() {
     local log
-    if [[ $* != *--data* && -n ${serving-} ]]; then
+    if [[ $* != @(*--data*|HOME=*) && -n ${serving-} ]]; then
         kill -INT "$serving"
         wait "$serving"
     fi
     log=$(mktemp)
     env --default-signal=INT "$@" >"$log" 2>&1 &
     local started=$!
-    [[ $* == *--data* ]] || serving=$started
+    [[ $* == @(*--data*|HOME=*) ]] || serving=$started
     until grep -q '^stop' "$log"; do
         kill -0 "$started" 2>/dev/null || { cat "$log" >&2; return 1; }
         sleep 0.1
