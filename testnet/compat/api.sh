@@ -73,7 +73,7 @@ check_by_listing() {
     lost_lines "$scratch"/{released,current}.txt "$compat/api/changed.txt" >"$scratch/lost.txt"
     echo "compared $(wc -l <"$scratch/released.txt") facts about $release's libraries"
     [[ -s $scratch/lost.txt ]] || return 0
-    echo "these no longer hold; if no program can break, add them to $compat/api/changed.txt:"
+    echo "these no longer hold; restore them, or see $compat/api/changed.txt:"
     cat "$scratch/lost.txt"
     mapfile -t broken < <(cut -d: -f1 "$scratch/lost.txt" | uniq)
 }

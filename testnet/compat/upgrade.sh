@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Upgrades five nodes from a release to this tree under load: the scenario `upgrade` of aether-chaos.
 #
-#   testnet/compat/upgrade.sh [RELEASE]    the last unless named as in the changelog; a1b1ee6 or later
+#   testnet/compat/upgrade.sh [RELEASE]    the last unless named; a1b1ee6, 585bb69 or 1820453
 #
 # AETHER_OLD names the release's `aether`; without it that is built from the git history.
 # AETHER_BUILT names a folder where this tree's programs are built already.
