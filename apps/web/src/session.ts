@@ -7,7 +7,7 @@ import { live, when, type Live } from "./live.js";
 import { ACCEPTED } from "./page/invite.js";
 import { showNotice } from "./page/notice.js";
 import { openUserChannel, untilRetired, type UserNews } from "./page/tabs.js";
-import { isStoredPage, reloadInto, storeRelease } from "./page/worker.js";
+import { isOutdatedDraft, isStoredPage, reloadInto, storeRelease } from "./page/worker.js";
 import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from "./silence.js";
 import { NodeError, TOO_FAST, type Context, type Session } from "./types.js";
 import { authorOf, eraseUser, handOver, isOtherUser } from "./users.js";
@@ -107,8 +107,10 @@ export async function openSession(
     connected(session, milliseconds) {
       setNodeTime(session.now);
       const before = sessions.get();
-      const isStale =
-        before === stored ? hasStarted && isRebound(session, before) : isNewDraft(session, before);
+      const isFirst = before === stored;
+      const isStale = isFirst
+        ? (isPage && isOutdatedDraft(session.version)) || (hasStarted && isRebound(session, before))
+        : isNewDraft(session, before);
       // A page keeps the content security policy with which it was loaded.
       const hasNewPolicy = before && originsOf(session) !== originsOf(before);
       handshake = milliseconds ?? handshake;

@@ -143,7 +143,8 @@ async function isolation(t, browser, node) {
   assert.deepEqual(await attempt(mine), ["fetch", "image", "socket"]);
   await eventually(async () => (await blobs()) === before + 2);
 
-  const other = await open(browser, node.url("other"));
+  // After the refused sockets, Firefox delays the next one, and the page starts without it.
+  const other = await open(browser, node.url("other"), () => window.node.online.get());
   const statuses = await other.evaluate(
     async (space, blob) => {
       const { routes } = window.node.space("other").context;

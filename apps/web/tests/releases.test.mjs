@@ -165,6 +165,21 @@ test("releases", async (t) => {
   });
 });
 
+test("a draft that changes before its page has connected reloads the page", async (t) => {
+  const [node, browser] = await Promise.all([startNode(t), launch(t)]);
+  const page = (text) => `<!doctype html>${text}<script type="module">
+    window.connect = (await import("/_aether/client.js")).connect;
+  </script>`;
+  const draft = folder({ "index.html": page("first") });
+  background(t, ["--data", node.data, "app", "run", draft, "--name", "a"]);
+  await eventually(() => node.aether("app", "show", "a"));
+  const developer = await open(browser, node.url("a"), () => Boolean(window.connect));
+  writeFileSync(join(draft, "index.html"), page("second"));
+  await eventually(async () => (await read(developer, "/")).includes("second"));
+  await developer.evaluate(() => void window.connect());
+  await untilShown(developer, "second");
+});
+
 test("of a huge app, the code is stored first", async () => {
   const { essentials } = await tsImport("../pages/worker/listing.ts", import.meta.url);
   const chosen = (sizes) => {

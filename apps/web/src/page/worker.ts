@@ -10,6 +10,8 @@ const SCRIPT = "/_aether/worker.js";
 const GREETING_MS = 3000;
 const RELOAD_MS = 500;
 const STORING_MS = 30_000;
+/** The key of the draft for which this tab was last reloaded. */
+const RELOADED_FOR = "aether-reloaded-for";
 
 /** What a page tells the worker. A list has the URLs that were loaded without the worker. */
 export type WorkerMessage =
@@ -37,6 +39,18 @@ function serverTiming(name: string): PerformanceServerTiming | undefined {
 
 /** Returns the version that this page was served from, if the browser tells. */
 export const loadedVersion = () => serverTiming("aether")?.description;
+
+/**
+ * Whether the node has another draft than the one that this page was served from. It says so once
+ * for each draft, since an app's own worker may answer each reload with the same old page.
+ */
+export function isOutdatedDraft(draft?: string | null): boolean {
+  const loaded = loadedVersion();
+  if (!draft || !loaded || draft === loaded) return false;
+  const isNews = sessionStorage.getItem(RELOADED_FOR) !== draft;
+  sessionStorage.setItem(RELOADED_FOR, draft);
+  return isNews;
+}
 
 /** Whether the worker has served this page because the node didn't answer. */
 export const isStoredPage = () => Boolean(serverTiming("stored"));
