@@ -7,7 +7,7 @@
 //!
 //! An admin creates the mesh's genesis and [`Invite`]s with a key that can stay offline. A node
 //! that holds an admin key or has the admin role renews the memberships of its connected peers. The
-//! rules are in [`proto::access`](crate::proto::access).
+//! rules are in `access/proto.rs`.
 //!
 //! | item | controls |
 //! |---|---|
@@ -17,6 +17,7 @@
 //! The mesh doesn't prevent a peer with the reader role from publishing. Every connected peer
 //! forwards gossip, so subscribers must check the author's role themselves.
 
+#[doc(hidden)]
 pub mod proto;
 
 #[cfg(feature = "net")]
@@ -50,8 +51,6 @@ pub use self::{
 
 pub use aether_core::{Genesis, GenesisError, MeshId, PublicKey, SecretKey};
 
-#[doc(hidden)]
-pub use self::proto::Broken;
 #[doc(inline)]
 pub use self::proto::{
     CLOCK_SKEW, Capability, CapabilityError, ChainError, Config, Grant, Holder, Invite, Issuer,

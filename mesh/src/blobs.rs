@@ -41,6 +41,7 @@
 //! # }
 //! ```
 
+#[doc(hidden)]
 pub mod proto;
 
 #[cfg(feature = "net")]
@@ -82,6 +83,3 @@ pub(crate) use self::{
     pulls::{PULL_TIMEOUT, PullWaiter},
     task::{BlobsDriver, BlobsEvent, Request},
 };
-
-#[cfg(feature = "net")]
-pub use crate::earlier::blobs::*;

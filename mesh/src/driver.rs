@@ -138,8 +138,10 @@ pub(crate) enum RosterChange {
         addresses: Vec<String>,
         /// Whether the member claims to be an admin node.
         admits: bool,
-        /// Whether it runs a release that connects to every member.
-        is_earlier: bool,
+    },
+    /// A connected peer's card is that of an unsupported release.
+    Outdated {
+        peer: PublicKey,
     },
     Tags {
         peer: PublicKey,

@@ -41,13 +41,12 @@
 //! - [`memory`]: limits on the memory used for requests and responses.
 //! - [`private_mesh`]: the default mesh, which is one owner's machines.
 //! - [`access`]: closed meshes, where only members connect.
-//! - [`proto`]: the protocols as pure state machines, and their wire formats.
 //!
-//! The wire carries libp2p's own protocols, including gossipsub; Aether's signed
-//! [envelope](proto::envelope) inside gossipsub messages; the [link](proto::link) between two
-//! nodes, for repair and membership; [sessions](proto::service::frame) for service calls; and blob
-//! [streams](proto::blob::frame). A program in another language needs libp2p and the envelope to
-//! take part in a topic.
+//! The wire carries libp2p's own protocols, including gossipsub; Aether's signed envelope inside
+//! gossipsub messages; a link between two nodes, for repair and membership; sessions for service
+//! calls; and blob streams. A program in another language needs libp2p and the envelope to take
+//! part in a topic. Each feature's `proto` module describes its format, such as
+//! `pubsub/proto/envelope.rs`.
 //!
 //! Limitations: only a few megabytes of recent messages are stored, so a node that was offline for
 //! long doesn't receive what it missed. A mesh with an explicit name is open: anyone who knows the
@@ -87,11 +86,11 @@
 pub mod access;
 pub mod blobs;
 mod common;
-mod earlier;
 mod link;
 mod membership;
 #[doc(hidden)]
 pub mod overlay;
+#[doc(hidden)]
 pub mod proto;
 mod pubsub;
 pub mod services;
@@ -167,6 +166,3 @@ pub use self::{
 pub use aether_core::BlobId;
 #[cfg(feature = "net")]
 pub use libp2p::{Multiaddr, PeerId};
-
-#[cfg(feature = "net")]
-pub use crate::earlier::root::*;

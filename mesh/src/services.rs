@@ -12,6 +12,7 @@
 //! [`directory`]: proto::directory
 //! [`balancer`]: proto::balancer
 
+#[doc(hidden)]
 pub mod proto;
 
 #[cfg(feature = "net")]
@@ -64,6 +65,3 @@ pub use self::{
     service::{Call, Failure, Items, Service},
     task::Announced,
 };
-
-#[cfg(feature = "net")]
-pub use crate::earlier::services::*;

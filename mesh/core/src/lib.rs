@@ -39,8 +39,6 @@ mod key;
 pub mod merkle;
 mod mesh_id;
 mod protocol;
-#[cfg(test)]
-mod released;
 #[doc(hidden)]
 pub mod ring;
 pub mod wire;

@@ -216,7 +216,6 @@ async fn check_peer(
         let renewed = renewed.encode();
         stream.write_all(&[&[code(&refusal)][..], &framed(&renewed)].concat()).await?;
         stream.flush().await?;
-        // A peer that runs an older release has already disconnected.
         let again = read_capability(stream).await.ok().flatten();
         if let Some(again) = again.filter(|again| admission.check(peer, again).is_ok()) {
             tracing::info!(peer = %crate::identity::peer_id(peer), %refusal, "renewed a member");

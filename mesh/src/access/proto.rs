@@ -172,7 +172,5 @@ impl FromStr for Role {
     }
 }
 
-pub use crate::earlier::access_proto::*;
-
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@
 //! | 4 | services | see [`directory::Message`] |
 //! | 5 | access | see [`access::Message`] |
 //! | 6 | blobs | see [`QueryReply`] |
-//! | 7 | exchange | a digest of the roster, a request for cards, or news with tags |
+//! | 7 | exchange | see [`roster::Exchange`] |
 //! | 8 | carry | a topic's id, which the receiver is asked to join for a minute |
 //! | 23 | [`PROBE`] | none: this kind is never assigned |
 
@@ -54,6 +54,8 @@ pub enum Frame {
     Have(Have),
     /// A membership message.
     Roster(roster::Message),
+    /// A digest of the roster, a request for cards, or news.
+    Exchange(roster::Exchange),
     /// A service discovery message.
     Services(directory::Message),
     /// An access control message.
@@ -169,6 +171,7 @@ impl Frame {
             Self::Want(want) => frame_kind::encode(frame_kind::WANT, &WantBody::from(want)),
             Self::Have(have) => frame_kind::encode(frame_kind::HAVE, &HaveBody::from(have)),
             Self::Roster(message) => frame_kind::encode(frame_kind::ROSTER, message),
+            Self::Exchange(exchange) => frame_kind::encode(frame_kind::EXCHANGE, exchange),
             Self::Services(message) => frame_kind::encode(frame_kind::SERVICES, message),
             Self::Access(message) => frame_kind::encode(frame_kind::ACCESS, message),
             Self::Blobs(here) => frame_kind::encode(frame_kind::BLOBS, here),
@@ -183,6 +186,7 @@ impl Frame {
             frame_kind::WANT => Self::Want(from_cbor::<WantBody>(body)?.into()),
             frame_kind::HAVE => Self::Have(from_cbor::<HaveBody>(body)?.into()),
             frame_kind::ROSTER => Self::Roster(from_cbor(body)?),
+            frame_kind::EXCHANGE => Self::Exchange(from_cbor(body)?),
             frame_kind::SERVICES => Self::Services(from_cbor(body)?),
             frame_kind::ACCESS => match access::Message::decode(body)? {
                 Some(message) => Self::Access(message),

@@ -49,10 +49,6 @@ impl Behaviour {
         Self { protocol, actions: VecDeque::new() }
     }
 
-    pub(crate) const fn protocol(&self) -> &StreamProtocol {
-        &self.protocol
-    }
-
     /// Sends a frame of at most [`MAX_FRAME`] bytes to a connected peer.
     pub(crate) fn send(&mut self, peer_id: PeerId, event: Vec<u8>) {
         let handler = NotifyHandler::Any;

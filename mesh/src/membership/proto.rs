@@ -36,10 +36,9 @@
 //!    know the node.
 //! 8. **Bounds.** Members, tombstones, updates per message and card size are bounded. Beyond
 //!    `max_members` a new member can still communicate but isn't listed.
-//! 9. **Comparisons** recover lost news. Nodes [with exchanges](Roster::with_exchanges) send a
-//!    digest of their roster on connecting, and to one peer every eight seconds. A lasting
-//!    difference makes the receiver ask for the cards that differ, and then the sender. Other
-//!    members are sent some cards on connecting, and a random one with every fourth ping.
+//! 9. **Comparisons** recover lost news. A node sends a digest of its roster on connecting, and to
+//!    one peer every eight seconds. A lasting difference makes the receiver ask for the cards that
+//!    differ, and then the sender.
 //! 10. **Isolation.** A node of a large mesh that loses most of its neighbours at once may be cut
 //!     off itself. If a peer that has kept its own turns out to be a member that the node has given
 //!     up, or to list one, the node withdraws its suspicions and tombstones. Otherwise each laptop
@@ -74,10 +73,9 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 
-#[doc(hidden)]
-pub use self::exchange::{Exchange, MAX_TAGS, Report};
 pub use self::{
     card::{Card, CardError, Profile},
+    exchange::{Exchange, MAX_TAGS},
     message::{MAX_UPDATES, Message, Update},
     types::{Config, Input, Member, Output},
 };
@@ -97,8 +95,8 @@ pub struct Roster {
     key: SecretKey,
     card: Card,
     place: Place,
-    /// What this node advertises, ascending. `None` if it doesn't compare digests.
-    tags: Option<Arc<[u32]>>,
+    /// What this node advertises, ascending.
+    tags: Arc<[u32]>,
     verify: fn(&Card, &MeshId) -> Result<(), CardError>,
     rng: ChaCha12Rng,
     members: BTreeMap<PublicKey, Member>,
@@ -128,7 +126,6 @@ pub struct Roster {
     last_received: Time,
     now: Time,
     outputs: VecDeque<Output>,
-    reports: VecDeque<Report>,
 }
 
 impl Roster {
@@ -150,7 +147,7 @@ impl Roster {
             place: Place::of(&key.public()),
             key,
             card,
-            tags: None,
+            tags: Arc::default(),
             verify: Card::verify,
             rng,
             members: BTreeMap::new(),
@@ -173,7 +170,6 @@ impl Roster {
             last_received: Time::ZERO,
             now: Time::ZERO,
             outputs: VecDeque::new(),
-            reports: VecDeque::new(),
         }
     }
 
@@ -188,37 +184,14 @@ impl Roster {
         self
     }
 
-    /// Makes the roster compare digests and advertise tags. The driver must then pass on each
-    /// [`Exchange`], and [poll the reports](Self::poll_report) after the outputs.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_exchanges(mut self) -> Self {
-        self.tags = Some(Arc::default());
-        self.card = self.sign_card(self.card.revision, false, self.card.profile.clone());
-        self
-    }
-
     /// Replaces the check of cards. A simulation of thousands of nodes can't afford signatures.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_verifier(mut self, verify: fn(&Card, &MeshId) -> Result<(), CardError>) -> Self {
         self.verify = verify;
         self
     }
 
-    /// Handles a message of another roster with exchanges.
-    #[doc(hidden)]
-    pub fn on_exchange(&mut self, now: Time, from: PublicKey, exchange: Exchange) {
-        self.now = self.now.max(now);
-        if from != self.me() && self.tags.is_some() {
-            self.take_exchange(from, exchange);
-            self.send_replies(from);
-            self.after_input();
-        }
-    }
-
     /// Probes a member that this node has failed to dial. Nobody else may be connected to it.
-    #[doc(hidden)]
     pub fn on_unreachable(&mut self, now: Time, peer: PublicKey) {
         self.now = self.now.max(now);
         let Some(member) = self.members.get(&peer) else { return };
@@ -229,22 +202,15 @@ impl Roster {
     }
 
     /// Replaces the tags that this node advertises. Only the lowest [`MAX_TAGS`] count.
-    #[doc(hidden)]
     pub fn advertise(&mut self, now: Time, tags: &BTreeSet<u32>) {
         self.now = self.now.max(now);
         let tags: Arc<[u32]> = tags.iter().copied().take(MAX_TAGS).collect();
-        if self.tags.as_ref().is_some_and(|own| *own != tags) && !self.card.is_leaving() {
-            self.tags = Some(tags);
+        if self.tags != tags && !self.card.is_leaving() {
+            self.tags = tags;
             self.revise_card(false, self.card.profile.clone());
             self.updates.add_tags(&self.me());
             self.after_input();
         }
-    }
-
-    /// Returns the next report of a roster with exchanges.
-    #[doc(hidden)]
-    pub fn poll_report(&mut self) -> Option<Report> {
-        self.reports.pop_front()
     }
 
     /// Returns this node's card: its signed description of itself.
@@ -317,9 +283,7 @@ impl Roster {
     fn on_connected(&mut self, peer: PublicKey) {
         self.connected.insert(peer);
         self.send_hello(peer, Vec::new());
-        if self.tags.is_some() {
-            self.greet(peer);
-        }
+        self.greet(peer);
     }
 
     fn after_input(&mut self) {
@@ -375,15 +339,9 @@ impl Roster {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Sends a peer our card. One that can't ask for cards gets those of a few random members too.
+    /// Sends a peer some updates, and our card.
     fn send_hello(&mut self, to: PublicKey, mut updates: Vec<Update>) {
         updates.push(Update::Card(self.card.clone()));
-        if self.tags.is_none() || self.members.get(&to).is_some_and(|it| !it.card.has_exchanges()) {
-            let keys = self.members.keys().copied().filter(|key| *key != to).collect();
-            for key in self.rotated(keys).into_iter().take(MAX_UPDATES - updates.len()) {
-                updates.push(Update::Card(self.members[&key].card.clone()));
-            }
-        }
         self.send(to, Message::Hello { updates });
     }
 
@@ -395,7 +353,7 @@ impl Roster {
 
     fn sign_card(&self, revision: u64, leaving: bool, profile: Profile) -> Card {
         let version = (self.card.life, revision);
-        Card::sign_with_tags(&self.key, &self.mesh, version, leaving, profile, self.own_tags_hash())
+        Card::sign_with_tags(&self.key, &self.mesh, version, leaving, profile, &self.own_tags())
     }
 }
 
@@ -408,7 +366,11 @@ impl Protocol for Roster {
         self.now = self.now.max(now);
         match input {
             Input::Message { from, message } if from != self.me() => self.on_message(from, message),
-            Input::Message { .. } => {}
+            Input::Exchange { from, exchange } if from != self.me() => {
+                self.on_exchange(from, exchange);
+                self.send_replies(from);
+            }
+            Input::Message { .. } | Input::Exchange { .. } => {}
             Input::Connected { peer } => self.on_connected(peer),
             Input::Disconnected { peer } => {
                 self.connected.remove(&peer);

@@ -106,9 +106,6 @@ impl RosterDriver {
         if !effects.events.is_empty() {
             let nodes = self.roster.members().len() + 1;
             let _ = self.blobs.send(BlobsEvent::Nodes(nodes)).await;
-            let mut members = self.roster.members().values();
-            let has_earlier = members.any(|member| !member.card.has_exchanges());
-            effects.events.push(ServicesEvent::Releases { has_earlier });
         }
         for event in effects.events {
             let _ = self.services.send(event).await;
@@ -128,7 +125,9 @@ impl RosterDriver {
             RosterEvent::Message { from, message } => {
                 roster.handle(now, Input::Message { from, message });
             }
-            RosterEvent::Exchange { from, exchange } => roster.on_exchange(now, from, exchange),
+            RosterEvent::Exchange { from, exchange } => {
+                roster.handle(now, Input::Exchange { from, exchange });
+            }
             RosterEvent::Connected { peer } => roster.handle(now, Input::Connected { peer }),
             RosterEvent::Disconnected { peer } => roster.handle(now, Input::Disconnected { peer }),
             RosterEvent::Unreachable { peer } => roster.on_unreachable(now, peer),
@@ -149,18 +148,6 @@ impl RosterDriver {
         while let Some(output) = self.roster.poll_output() {
             self.on_output(output, &mut effects);
         }
-        while let Some(report) = self.roster.poll_report() {
-            match report {
-                roster::Report::Send { to, exchange } => {
-                    let frame = frame_kind::encode(frame_kind::EXCHANGE, &exchange);
-                    effects.commands.push(Command::Post { to, frame });
-                }
-                roster::Report::Tags { peer, tags } => {
-                    effects.changes.push(RosterChange::Tags { peer, tags });
-                }
-                roster::Report::Refuted => effects.events.push(ServicesEvent::Missed),
-            }
-        }
         let members = self.roster.members().len();
         self.metrics.members.set(i64::try_from(members).unwrap_or(i64::MAX));
         self.metrics.doubt.set(self.roster.doubt().into());
@@ -175,6 +162,17 @@ impl RosterDriver {
                     true => Command::Send { to, frame },
                     false => Command::Post { to, frame },
                 });
+            }
+            roster::Output::Exchange { to, exchange } => {
+                let frame = frame_kind::encode(frame_kind::EXCHANGE, &exchange);
+                effects.commands.push(Command::Post { to, frame });
+            }
+            roster::Output::Tags { peer, tags } => {
+                effects.changes.push(RosterChange::Tags { peer, tags });
+            }
+            roster::Output::Refuted => effects.events.push(ServicesEvent::Missed),
+            roster::Output::Outdated { peer } => {
+                effects.changes.push(RosterChange::Outdated { peer });
             }
             roster::Output::Joined(card) => {
                 tracing::info!(peer = %peer_id(&card.peer()), "member joined");
@@ -234,8 +232,7 @@ impl Effects {
         let (peer, incarnation) = (card.peer(), card.life);
         self.events.push(ServicesEvent::Member { peer, incarnation });
         let admits = card.profile.roles.iter().any(|role| role == ADMIN_ROLE);
-        let is_earlier = !card.has_exchanges();
         let addresses = card.profile.addresses;
-        self.changes.push(RosterChange::Card { peer, incarnation, addresses, admits, is_earlier });
+        self.changes.push(RosterChange::Card { peer, incarnation, addresses, admits });
     }
 }

@@ -16,6 +16,7 @@ mod healing;
 mod lan;
 mod link;
 mod maintenance;
+mod outdated;
 mod outsiders;
 mod planning;
 mod probes;
@@ -138,6 +139,8 @@ pub(crate) struct Network {
     resets: BTreeMap<PeerId, Time>,
     /// Peers with a large clock skew, in milliseconds ahead of our clock.
     clocks: BTreeMap<PeerId, i64>,
+    /// The peers of unsupported releases, and when each was last refused.
+    outdated: BTreeMap<PeerId, Time>,
     topics: BTreeMap<TopicHash, TopicId>,
     /// Validation results not yet reported to gossipsub. They accumulate for only a few loop
     /// iterations.
@@ -186,8 +189,6 @@ struct Peer {
     /// Whether the peer has only libp2p's protocols.
     is_stock: bool,
     tcp: TcpDial,
-    /// Whether the peer accepts the link's stream, which older releases lack.
-    has_link_stream: bool,
     agent: String,
     /// Number of failed hole punches, and the time of the last.
     failed_punches: Option<(u32, Time)>,
@@ -259,6 +260,7 @@ impl Network {
             incarnations: BTreeMap::new(),
             resets: BTreeMap::new(),
             clocks: BTreeMap::new(),
+            outdated: BTreeMap::new(),
             topics: BTreeMap::new(),
             verdicts: Vec::new(),
             to_topics: BacklogSender::new(senders.topics),

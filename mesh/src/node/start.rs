@@ -323,7 +323,6 @@ fn roster_driver(
     let (roster, key) = (config.roster.clone(), common.key.clone());
     RosterDriver {
         roster: Roster::new(roster, common.mesh, key, common.incarnation, profile, seed())
-            .with_exchanges()
             .with_max_connected(config.planner().small_mesh()),
         clock: common.clock,
         metrics: metrics.clone(),

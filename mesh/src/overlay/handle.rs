@@ -53,7 +53,7 @@ impl Interests {
     }
 
     /// Watches the partners. In a small mesh, those are all members. In a large one, they are the
-    /// connected members that were chosen for these interests, and those of earlier releases.
+    /// connected members that were chosen for these interests.
     pub fn partners(&self) -> watch::Receiver<BTreeSet<PeerId>> {
         self.partners.clone()
     }

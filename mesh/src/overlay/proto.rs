@@ -9,20 +9,19 @@
 //!    keys can be chosen to surround a victim.
 //! 3. **Interests.** A topic or a space is a *subject*. Nodes advertise theirs as tags, and each
 //!    wants the nearest participants on two rings. Up to 17 participants all want each other.
-//! 4. **Earlier releases** advertise nothing and connect to everyone. They are all wanted.
-//! 5. **Unreachable members** are passed over, and dialed again with a backoff. The roster is told
+//! 4. **Unreachable members** are passed over, and dialed again with a backoff. The roster is told
 //!    of the first failure. A connection isn't given up before the one that replaces it is there.
-//! 6. **Either end may dial.** In a large mesh, the greater peer waits a moment for the lesser.
-//! 7. **Only the end that has dialed closes** a connection, once it has been neither wanted nor
+//! 5. **Either end may dial.** In a large mesh, the greater peer waits a moment for the lesser.
+//! 6. **Only the end that has dialed closes** a connection, once it has been neither wanted nor
 //!    held by a feature for 15 seconds. If the other end wants it, that dials. So the ends needn't
 //!    agree.
-//! 8. **The limit.** A node wants at most `max_peers`. If the subjects need more, they take turns.
+//! 7. **The limit.** A node wants at most `max_peers`. If the subjects need more, they take turns.
 //!    Above the limit, it also closes the unused connections that others have dialed.
-//! 9. **Strangers** are peers whose address is known, and that the roster lacks. They are dialed
+//! 8. **Strangers** are peers whose address is known, and that the roster lacks. They are dialed
 //!    while a small mesh has fewer than `target` connections, and while no member is connected.
-//! 10. **Healing.** Each part of a split mesh has enough peers. So every node dials one seed and
-//!     one former member at each interval, among those that its roster lacks.
-//! 11. **Outsiders** of a private mesh don't count as connections. Either end closes one that is
+//! 9. **Healing.** Each part of a split mesh has enough peers. So every node dials one seed and
+//!    one former member at each interval, among those that its roster lacks.
+//! 10. **Outsiders** of a private mesh don't count as connections. Either end closes one that is
 //!     neither required nor held for 15 seconds, and that counts as a failed dial.
 //!
 //! Peers are named by `P` and addresses by `A`, so that the simulator runs this without libp2p.
@@ -85,15 +84,6 @@ impl Config {
     }
 }
 
-/// What the roster knows of a member.
-#[derive(Clone, Copy, Debug)]
-pub struct Listing {
-    /// The member's key.
-    pub key: PublicKey,
-    /// Whether it runs a release that connects to every member.
-    pub is_earlier: bool,
-}
-
 /// What the driver is to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan<P, A> {
@@ -107,7 +97,7 @@ pub struct Plan<P, A> {
 
 #[derive(Debug)]
 struct Member {
-    listing: Listing,
+    key: PublicKey,
     place: Place,
     /// The member's rank for a random link, which only this node knows.
     lot: u32,
@@ -200,19 +190,18 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
     }
 
     /// Records a member's card. Returns whether the member is new.
-    pub fn on_listed(&mut self, now: Time, peer: P, listing: Listing) -> bool {
+    pub fn on_listed(&mut self, now: Time, peer: P, key: PublicKey) -> bool {
         self.is_stale = true;
         if let Some(member) = self.members.get_mut(&peer) {
-            member.listing = listing;
             member.reported = member.reported.map(|_| now);
             return false;
         }
         self.healer.on_listed(&peer);
         self.contacts.retry(&peer);
         let member = Member {
-            listing,
-            place: Place::of(&listing.key),
-            lot: Subject::from_number(self.secret).tag(&listing.key),
+            key,
+            place: Place::of(&key),
+            lot: Subject::from_number(self.secret).tag(&key),
             tags: Arc::default(),
             shared: BTreeSet::new(),
             missed_since: None,

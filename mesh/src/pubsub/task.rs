@@ -404,7 +404,11 @@ impl TopicsDriver {
                 Frame::Have(have) => {
                     self.drive_inbox(inbox::Input::Have { from, have, wall: Clock::wall_millis() });
                 }
-                Frame::Roster(_) | Frame::Services(_) | Frame::Access(_) | Frame::Blobs(_) => {}
+                Frame::Roster(_)
+                | Frame::Exchange(_)
+                | Frame::Services(_)
+                | Frame::Access(_)
+                | Frame::Blobs(_) => {}
             },
             TopicsEvent::Neighbour { topic, peer } => {
                 self.outbox.set_reporting(&topic, peer, true);

@@ -89,10 +89,6 @@ pub(crate) enum ServicesEvent {
         peer: PublicKey,
         farewell: bool,
     },
-    /// Whether a member runs a release that lets announcements expire soon.
-    Releases {
-        has_earlier: bool,
-    },
     /// Some nodes may lack this node's announcement.
     Missed,
 }
@@ -398,9 +394,6 @@ impl ServicesDriver {
 
     fn on_event(&mut self, event: ServicesEvent) {
         self.drive(match event {
-            ServicesEvent::Releases { has_earlier } => {
-                return self.directory.set_lasting(self.common.clock.now(), !has_earlier);
-            }
             ServicesEvent::Missed => return self.directory.hasten(self.common.clock.now()),
             ServicesEvent::Message { from, message } => Event::Message { from, message },
             ServicesEvent::Connected { peer } => Event::Connected { peer },

@@ -80,7 +80,6 @@ mod compaction;
 mod cut;
 mod damage;
 mod dedicated_log;
-mod earlier;
 mod engine;
 mod erasure;
 mod faults;
@@ -119,5 +118,3 @@ pub use segments::{Position, Segments};
 pub use store::{KeyspaceError, Options, Store};
 pub use ticket::Ticket;
 pub use writer::{CommitError, Stats, Usage, WriteError};
-
-pub use crate::earlier::root::*;

@@ -21,7 +21,6 @@ mod node;
 mod pings;
 mod private;
 mod relays;
-mod released;
 mod services;
 mod splits;
 mod stock_peers;

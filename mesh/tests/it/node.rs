@@ -279,3 +279,21 @@ async fn a_node_of_the_internet_listens_by_both_families_on_one_port() {
     ]);
     node.spawn().await.unwrap().shutdown().await;
 }
+
+#[tokio::test]
+async fn an_outdated_peer_is_refused_until_it_is_upgraded() {
+    let node = builder("outdated").spawn().await.unwrap();
+    let (seeds, folder) = (node.addresses().await.unwrap(), tempfile::tempdir().unwrap());
+    let peer = || builder("outdated").data(folder.path()).seeds(seeds.clone());
+    let old =
+        peer().configure(|config| config.agent = "aether/0.1.1".into()).spawn().await.unwrap();
+    until("the refusal", || async { node.status().await.unwrap().outdated == [old.id()] }).await;
+    assert!(node.members().await.unwrap().is_empty() && old.members().await.unwrap().is_empty());
+    old.shutdown().await;
+    drop(old);
+
+    let nodes = [node, peer().spawn().await.unwrap()];
+    all_know_all(&nodes).await;
+    until("the report to end", || async { nodes[0].status().await.unwrap().outdated.is_empty() })
+        .await;
+}

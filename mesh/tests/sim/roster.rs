@@ -93,6 +93,9 @@ impl Subject for Members {
     fn message(&self, _: At, from: NodeId, bytes: &[u8]) -> Option<Input> {
         match Frame::decode(bytes) {
             Ok(Frame::Roster(message)) => Some(Input::Message { from: self.key(from), message }),
+            Ok(Frame::Exchange(exchange)) => {
+                Some(Input::Exchange { from: self.key(from), exchange })
+            }
             _ => None,
         }
     }
@@ -118,10 +121,12 @@ impl Subject for Members {
             Output::Send { to, message } => {
                 effects.send(self.ids[&to], Frame::Roster(message).encode());
             }
+            Output::Exchange { to, exchange } => {
+                effects.send(self.ids[&to], Frame::Exchange(exchange).encode());
+            }
+            Output::Tags { .. } | Output::Outdated { .. } => unreachable!("all cards are plain"),
             Output::Joined(_) => effects.sometimes("member joined"),
-            // A node only re-signs its member record this often between restarts to refute a
-            // suspicion.
-            Output::Updated(card) if card.revision > 2 => effects.sometimes("suspicion refuted"),
+            Output::Refuted => effects.sometimes("suspicion refuted"),
             Output::Updated(_) => effects.sometimes("card updated"),
             Output::Left { peer, farewell } => {
                 effects.observe(Event::Left(self.ids[&peer], farewell));
@@ -131,7 +136,11 @@ impl Subject for Members {
     }
 
     fn describe(&self, bytes: &[u8]) -> String {
-        let Ok(Frame::Roster(message)) = Frame::decode(bytes) else { return "nonsense".into() };
+        let message = match Frame::decode(bytes) {
+            Ok(Frame::Roster(message)) => message,
+            Ok(Frame::Exchange(_)) => return "exchange".into(),
+            _ => return "nonsense".into(),
+        };
         let (kind, updates) = match &message {
             Message::Ping { number, updates } => (format!("ping {number:x}"), updates),
             Message::Ack { number, updates } => (format!("ack {number:x}"), updates),

@@ -378,7 +378,5 @@ impl Protocol for Fetch {
     }
 }
 
-pub use crate::earlier::blobs_fetch::*;
-
 #[cfg(test)]
 mod tests;

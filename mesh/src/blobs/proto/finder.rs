@@ -243,7 +243,5 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-pub use crate::earlier::blobs_finder::*;
-
 #[cfg(test)]
 mod tests;

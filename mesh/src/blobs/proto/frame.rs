@@ -320,7 +320,5 @@ fn read_runs(reader: &mut Reader<'_>, max: usize) -> Result<Ranges, FrameError> 
     Ranges::from_runs(runs).ok_or(FrameError::Groups)
 }
 
-pub use crate::earlier::blobs_frame::*;
-
 #[cfg(test)]
 mod tests;

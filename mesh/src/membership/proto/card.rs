@@ -61,8 +61,7 @@ impl Profile {
 /// signature covers the BLAKE3 hash, with context `aether 2026-11 roster card v1`, of the mesh id
 /// and the body. The body is hashed as received, so a later release's card with unknown keys still
 /// verifies and is forwarded intact. The body is a CBOR map: 0 key, 1 incarnation, 2 revision, 3
-/// leaving, 4 profile. A node that compares digests adds 5: the first 16 bytes of the hash of its
-/// tags, or no bytes if it has none.
+/// leaving, 4 profile, 5 the first 16 bytes of the hash of its tags, or no bytes if it has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Card {
     /// The node's incarnation, which increases with each start.
@@ -96,7 +95,7 @@ struct Body {
 }
 
 impl Card {
-    /// Signs a card, trimming the [`Profile`] to its limits.
+    /// Signs a card without tags, trimming the [`Profile`] to its limits.
     pub fn sign(
         key: &SecretKey,
         mesh: &MeshId,
@@ -105,7 +104,7 @@ impl Card {
         leaving: bool,
         profile: Profile,
     ) -> Self {
-        Self::sign_with_tags(key, mesh, (incarnation, revision), leaving, profile, None)
+        Self::sign_with_tags(key, mesh, (incarnation, revision), leaving, profile, &[])
     }
 
     pub(super) fn sign_with_tags(
@@ -114,9 +113,10 @@ impl Card {
         (incarnation, revision): Version,
         leaving: bool,
         profile: Profile,
-        tags_hash: Option<Vec<u8>>,
+        tags: &[u8],
     ) -> Self {
         let (peer, profile) = (key.public(), profile.bounded());
+        let tags_hash = Some(tags_hash(tags));
         let body = Body {
             peer: (*peer.as_bytes()).into(),
             incarnation,
@@ -138,13 +138,6 @@ impl Card {
     /// Whether the card announces that its owner is leaving.
     pub fn is_leaving(&self) -> bool {
         self.leaving
-    }
-
-    /// Whether the owner compares digests and advertises tags. Earlier releases don't: they connect
-    /// to every member instead.
-    #[doc(hidden)]
-    pub const fn has_exchanges(&self) -> bool {
-        self.tags_hash.is_some()
     }
 
     pub(super) const fn version(&self) -> Version {
@@ -174,11 +167,12 @@ impl Card {
         if self.body.len() > MAX_BODY || self.profile.clone().bounded() != self.profile {
             return Err(CardError::TooLarge);
         }
-        Ok(self.peer.verify(&digest(mesh, &self.body), &self.signature)?)
+        self.peer.verify(&digest(mesh, &self.body), &self.signature)?;
+        self.tags_hash.as_ref().map(drop).ok_or(CardError::Outdated)
     }
 }
 
-pub(super) fn tags_hash(tags: &[u8]) -> Vec<u8> {
+fn tags_hash(tags: &[u8]) -> Vec<u8> {
     if tags.is_empty() { Vec::new() } else { TAGS.hash(tags).as_bytes()[..16].to_vec() }
 }
 
@@ -230,4 +224,7 @@ pub enum CardError {
     /// The card is not signed by its owner.
     #[error("member card is not signed by its owner")]
     Forged(#[from] InvalidSignature),
+    /// The card says nothing about tags, so its owner runs an unsupported release.
+    #[error("member card lacks the hash of its tags")]
+    Outdated,
 }

@@ -12,7 +12,7 @@ use minicbor::{
     bytes::{ByteArray, ByteVec},
 };
 
-use super::{Card, Member, Roster, Update, card::tags_hash, message::news};
+use super::{Card, Member, Output, Roster, Update, message::news};
 
 /// Maximum updates in one exchange. That many of the usual cards fit in a frame.
 pub(super) const MAX_SENT: usize = 256;
@@ -32,7 +32,7 @@ const SETTLING: Duration = Duration::from_secs(2);
 /// The longest that changes may put off a comparison.
 const MAX_DELAY: Duration = Duration::from_secs(20);
 
-/// A message between rosters that compare digests: a CBOR map, whose unknown keys are ignored.
+/// News, a digest, or a request for cards: a CBOR map, whose unknown keys are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Exchange {
@@ -53,28 +53,6 @@ pub struct Exchange {
     /// Set while the sender has lost many of its neighbours.
     #[n(5)]
     pub(super) is_unsure: Option<bool>,
-}
-
-/// What a roster [with exchanges](Roster::with_exchanges) has to tell, besides its outputs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Report {
-    /// Send this to a connected peer. Failures need not be reported.
-    Send {
-        /// The recipient.
-        to: PublicKey,
-        /// The message.
-        exchange: Exchange,
-    },
-    /// A member advertises other tags.
-    Tags {
-        /// The member.
-        peer: PublicKey,
-        /// Its tags, ascending.
-        tags: Arc<[u32]>,
-    },
-    /// This node has refuted a suspicion. Some nodes may have removed it.
-    Refuted,
 }
 
 /// The state of the comparisons.
@@ -98,17 +76,12 @@ pub(super) struct Comparisons {
 }
 
 impl Roster {
-    /// Whether both this node and a member compare digests.
-    pub(super) fn exchanges_with(&self, peer: &PublicKey) -> bool {
-        self.tags.is_some() && self.members.get(peer).is_some_and(|it| it.card.has_exchanges())
-    }
-
     pub(super) fn send_exchange(&mut self, to: PublicKey, mut exchange: Exchange) {
         exchange.is_unsure = self.is_unsure().then_some(true);
-        self.reports.push_back(Report::Send { to, exchange });
+        self.outputs.push_back(Output::Exchange { to, exchange });
     }
 
-    /// Starts a comparison with a peer that has connected. An earlier release ignores it.
+    /// Starts a comparison with a peer that has connected.
     pub(super) fn greet(&mut self, peer: PublicKey) {
         self.comparisons.new.insert(peer);
         let tags = self.tag_lists([self.me()].into_iter());
@@ -123,7 +96,7 @@ impl Roster {
         self.comparisons.new.remove(peer);
     }
 
-    pub(super) fn take_exchange(&mut self, from: PublicKey, exchange: Exchange) {
+    pub(super) fn on_exchange(&mut self, from: PublicKey, exchange: Exchange) {
         self.note_sender(from);
         self.review_isolation(from, &exchange);
         let learned = self.comparisons.learned;
@@ -169,7 +142,7 @@ impl Roster {
         tags.sort_unstable();
         member.tags = tags.into();
         member.has_tags = true;
-        self.reports.push_back(Report::Tags { peer, tags: Arc::clone(&member.tags) });
+        self.outputs.push_back(Output::Tags { peer, tags: Arc::clone(&member.tags) });
         let card = member.card.clone();
         self.comparisons.learned += 1;
         self.queue_news(Update::Card(card), from);
@@ -260,7 +233,7 @@ impl Roster {
     /// Returns the card of this node or of a member, and the tags that it names, if they are here.
     fn card_of(&self, peer: &PublicKey) -> Option<(&Card, &[u32])> {
         if *peer == self.me() {
-            return Some((&self.card, self.tags.as_deref().unwrap_or_default()));
+            return Some((&self.card, &self.tags));
         }
         let member = self.members.get(peer)?;
         Some((&member.card, if member.has_tags { &member.tags } else { &[] }))
@@ -280,9 +253,9 @@ impl Roster {
         fitting.map(|(peer, tags)| ((*peer.as_bytes()).into(), bytes_of(tags).into())).collect()
     }
 
-    /// Returns the hash of this node's tags, as its card states it.
-    pub(super) fn own_tags_hash(&self) -> Option<Vec<u8>> {
-        self.tags.as_deref().map(|tags| tags_hash(&bytes_of(tags)))
+    /// Returns this node's tags, as they are sent.
+    pub(super) fn own_tags(&self) -> Vec<u8> {
+        bytes_of(&self.tags)
     }
 
     /// Returns the next peer to ask, and when.
@@ -300,11 +273,11 @@ impl Roster {
         if let Some((peer, _)) = self.next_ask().filter(|(_, at)| *at <= self.now) {
             self.ask(peer);
         }
-        if self.tags.is_none() || self.now < self.comparisons.next_digest {
+        if self.now < self.comparisons.next_digest {
             return;
         }
         self.comparisons.next_digest = self.now + DIGEST_INTERVAL;
-        let peers = self.connected.iter().copied().filter(|peer| self.exchanges_with(peer));
+        let peers = self.connected.iter().copied().filter(|peer| self.members.contains_key(peer));
         let peer = self.rotated(peers.collect()).pop();
         if let Some((peer, digest)) = peer.zip(self.digest()) {
             self.comparisons.offered_to = Some(peer);

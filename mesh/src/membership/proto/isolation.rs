@@ -33,7 +33,7 @@ impl Roster {
 
     /// Records that a neighbour has failed a probe or a dial.
     pub(super) fn on_neighbour_lost(&mut self, peer: PublicKey) {
-        if self.is_crowded() && self.tags.is_some() && !self.is_cut_off() {
+        if self.is_crowded() && !self.is_cut_off() {
             self.isolation.lost.retain(|_, at| self.now < *at + WINDOW);
             self.isolation.lost.entry(peer).or_insert(self.now);
         }

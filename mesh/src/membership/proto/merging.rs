@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use aether_core::{PublicKey, ring::Place};
 
-use super::{Card, CardError, Member, Output, Report, Roster, Update};
+use super::{Card, CardError, Member, Output, Roster, Update};
 
 impl Roster {
     pub(super) fn on_update(&mut self, from: PublicKey, update: Update) {
@@ -36,8 +36,18 @@ impl Roster {
             Ok(()) => self.list(from, card),
             // Don't penalize the sender: a later release may have higher limits.
             Err(CardError::TooLarge) => {}
+            Err(CardError::Outdated) if peer == from => self.on_outdated(peer),
+            // A card that is passed on may be from before its owner's upgrade.
+            Err(CardError::Outdated) => {}
             Err(CardError::Forged(_)) => self.outputs.push_back(Output::Forged { from }),
         }
+    }
+
+    fn on_outdated(&mut self, peer: PublicKey) {
+        if self.members.remove(&peer).is_some() {
+            self.outputs.push_back(Output::Left { peer, farewell: false });
+        }
+        self.outputs.push_back(Output::Outdated { peer });
     }
 
     fn on_farewell(&mut self, from: PublicKey, card: Card) {
@@ -70,28 +80,24 @@ impl Roster {
         self.on_neighbour_found(&peer);
         let member = self.member(card.clone(), known.as_ref());
         if known.as_ref().is_some_and(|known| !known.tags.is_empty() && member.tags.is_empty()) {
-            self.reports.push_back(Report::Tags { peer, tags: Arc::default() });
+            self.outputs.push_back(Output::Tags { peer, tags: Arc::default() });
         }
         self.members.insert(peer, member);
         self.comparisons.changed = self.now;
         self.comparisons.learned += 1;
         self.queue_news(Update::Card(card.clone()), from);
         let is_new_run = known.as_ref().is_none_or(|known| known.card.life != card.life);
-        if is_new_run && self.tags.is_some() && !card.has_exchanges() {
-            self.introduce(peer);
-        }
         match known {
             None => self.outputs.push_back(Output::Joined(card)),
-            // New tags have their own report.
-            Some(known)
-                if self.tags.is_some() && !is_new_run && known.card.profile == card.profile => {}
+            // New tags have their own output.
+            Some(known) if !is_new_run && known.card.profile == card.profile => {}
             Some(_) => self.outputs.push_back(Output::Updated(card)),
         }
     }
 
     /// Returns the state of a member with a new card. Its old tags count until the new ones arrive.
     fn member(&self, card: Card, known: Option<&Member>) -> Member {
-        let has_none = !card.has_exchanges() || card.names_tags(&[]);
+        let has_none = card.names_tags(&[]);
         let is_same = known.is_some_and(|known| known.has_tags && known.card.has_tags_of(&card));
         let kept = known.filter(|_| !has_none).map(|known| Arc::clone(&known.tags));
         Member {
@@ -104,13 +110,6 @@ impl Roster {
             tags: kept.unwrap_or_default(),
             has_tags: has_none || is_same,
             card,
-        }
-    }
-
-    /// Sends a connected peer that can't ask for cards some of them.
-    fn introduce(&mut self, peer: PublicKey) {
-        if self.connected.contains(&peer) {
-            self.send_hello(peer, Vec::new());
         }
     }
 }

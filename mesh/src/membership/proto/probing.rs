@@ -8,8 +8,6 @@ use aether_core::{PublicKey, Time};
 
 use super::{Member, Message, Roster, Update};
 
-/// One in this many pings to a member that can't compare digests carries a card.
-const PINGS_PER_CARD: u64 = 4;
 /// For so long after a ping, its ack is still recognized.
 pub(super) const MAX_ACK_DELAY: Duration = Duration::from_secs(60);
 
@@ -117,17 +115,8 @@ impl Roster {
         let suspect = self.members.get(&target).filter(|member| member.is_suspected());
         let suspect = suspect.filter(|_| !self.is_cut_off() || self.is_near(&target));
         let suspicion = suspect.map(|member| Update::suspect(target, member.card.version()));
-        let is_card_due = !self.exchanges_with(&target) && number.is_multiple_of(PINGS_PER_CARD);
-        let card = is_card_due.then(|| self.random_card());
-        let updates = [card, suspicion].into_iter().flatten().collect();
+        let updates = suspicion.into_iter().collect();
         self.send(target, Message::Ping { number, updates });
-    }
-
-    /// Returns a random card: ours or a member's.
-    fn random_card(&mut self) -> Update {
-        let at = self.random_below(self.members.len() + 1);
-        let member = self.members.values().nth(at);
-        Update::Card(member.map_or(&self.card, |member| &member.card).clone())
     }
 
     pub(super) fn expire_probes(&mut self) {

@@ -6,10 +6,7 @@ use std::{mem, time::Duration};
 
 use aether_core::{PublicKey, Time};
 
-use super::{
-    Card, Exchange, MAX_UPDATES, Message, Output, Report, Roster, Update, card::Version,
-    exchange::MAX_SENT,
-};
+use super::{Card, Exchange, Output, Roster, Update, card::Version, exchange::MAX_SENT};
 
 /// The most by which the number of members multiplies the suspicion timeout. News is passed on at
 /// once, so a refutation takes little longer among thousands than among fifty.
@@ -122,16 +119,9 @@ impl Roster {
     /// Sends the updates that correct what a peer has just said.
     pub(super) fn send_replies(&mut self, to: PublicKey) {
         let mut updates = mem::take(&mut self.replies);
-        if updates.is_empty() {
-            return;
-        }
-        if self.exchanges_with(&to) {
-            updates.truncate(MAX_SENT);
+        updates.truncate(MAX_SENT);
+        if !updates.is_empty() {
             self.send_exchange(to, Exchange { updates, ..Exchange::default() });
-            return;
-        }
-        for updates in updates.chunks(MAX_UPDATES).map(<[Update]>::to_vec) {
-            self.outputs.push_back(Output::Send { to, message: Message::Hello { updates } });
         }
     }
 
@@ -161,9 +151,7 @@ impl Roster {
         let ours = self.card.version();
         if version == ours && !self.card.is_leaving() {
             self.revise_card(false, self.card.profile.clone());
-            if self.tags.is_some() {
-                self.reports.push_back(Report::Refuted);
-            }
+            self.outputs.push_back(Output::Refuted);
         }
         if version <= ours {
             self.replies.push(Update::Card(self.card.clone()));

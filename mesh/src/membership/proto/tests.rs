@@ -189,13 +189,16 @@ impl Fixture {
         })
     }
 
-    /// Waits for the next batch of news. Returns the updates of hellos since the last call.
+    fn exchanges(&mut self) -> Vec<(PublicKey, Exchange)> {
+        self.take(|output| match output {
+            Output::Exchange { to, exchange } => Some((*to, exchange.clone())),
+            _ => None,
+        })
+    }
+
+    /// Waits for the next batch of news. Returns the updates of exchanges since the last call.
     fn news(&mut self) -> Vec<Update> {
         self.pass_ms(50);
-        let hellos = self.take(|output| match output {
-            Output::Send { message: Message::Hello { updates }, .. } => Some(updates.clone()),
-            _ => None,
-        });
-        hellos.concat()
+        self.exchanges().into_iter().flat_map(|(_, exchange)| exchange.updates).collect()
     }
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use aether_core::{PublicKey, Time, ring::Place};
 
-use super::{Card, Message, Profile};
+use super::{Card, Exchange, Message, Profile};
 
 /// Roster configuration.
 #[derive(Clone, Debug)]
@@ -49,6 +49,13 @@ pub enum Input {
         /// The message.
         message: Message,
     },
+    /// An exchange arrived from a connected peer.
+    Exchange {
+        /// The sender.
+        from: PublicKey,
+        /// The exchange.
+        exchange: Exchange,
+    },
     /// A peer that supports the link protocol has connected.
     Connected {
         /// The peer.
@@ -76,6 +83,27 @@ pub enum Output {
         to: PublicKey,
         /// The message.
         message: Message,
+    },
+    /// Send an exchange to a connected peer. Failures need not be reported.
+    Exchange {
+        /// The recipient.
+        to: PublicKey,
+        /// The exchange.
+        exchange: Exchange,
+    },
+    /// A member advertises other tags.
+    Tags {
+        /// The member.
+        peer: PublicKey,
+        /// Its tags, ascending.
+        tags: Arc<[u32]>,
+    },
+    /// This node has refuted a suspicion. Some nodes may have removed it.
+    Refuted,
+    /// Disconnect a peer whose own card is that of an unsupported release.
+    Outdated {
+        /// The peer.
+        peer: PublicKey,
     },
     /// Notify the user that a member joined.
     Joined(Card),

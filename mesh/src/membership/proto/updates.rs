@@ -10,7 +10,7 @@ use std::{
 
 use aether_core::{PublicKey, Time, ring};
 
-use super::{Exchange, MAX_UPDATES, Message, Output, Roster, Update, exchange::MAX_SENT};
+use super::{Exchange, Roster, Update, exchange::MAX_SENT};
 
 /// The least time between two batches of news.
 const BATCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -79,26 +79,16 @@ impl Roster {
     }
 
     fn tell(&mut self, to: PublicKey, news: &[&News]) {
-        let updates = |news: &[&News]| news.iter().map(|news| news.update.clone()).collect();
-        if !self.exchanges_with(&to) {
-            for some in news.chunks(MAX_UPDATES) {
-                let message = Message::Hello { updates: updates(some) };
-                self.outputs.push_back(Output::Send { to, message });
-            }
-            return;
-        }
         for some in news.chunks(MAX_SENT) {
             let tagged = some.iter().filter(|news| news.has_tags).map(|news| news.update.subject());
             let tags = self.tag_lists(tagged);
-            self.send_exchange(
-                to,
-                Exchange { updates: updates(some), tags, ..Exchange::default() },
-            );
+            let updates = some.iter().map(|news| news.update.clone()).collect();
+            self.send_exchange(to, Exchange { updates, tags, ..Exchange::default() });
         }
     }
 
-    /// Returns the members that news goes to. One that doesn't exchange may be slow to pass news
-    /// on, so the next one behind it is told too.
+    /// Returns the members that news goes to. A suspect may not pass it on, so the next one
+    /// behind it is told too.
     fn listeners(&self) -> BTreeSet<PublicKey> {
         let mut near: Vec<_> = self.connected_members().collect();
         if near.is_empty() && !self.is_crowded() {
@@ -109,8 +99,7 @@ impl Roster {
             near.sort_by_key(|(_, member)| self.place.distance(&member.place, side));
             for (key, member) in &near {
                 listeners.insert(**key);
-                let is_reliable = self.exchanges_with(key) || self.tags.is_none();
-                if is_reliable && !member.is_suspected() {
+                if !member.is_suspected() {
                     break;
                 }
             }

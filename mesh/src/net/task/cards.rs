@@ -61,13 +61,14 @@ impl Network {
 
     pub(super) fn on_roster(&mut self, change: RosterChange) {
         match change {
-            RosterChange::Card { peer, incarnation, addresses, admits, is_earlier } => {
+            RosterChange::Card { peer, incarnation, addresses, admits } => {
                 if let Some(admission) = self.admission.as_ref().filter(|_| admits) {
                     admission.on_admin_announced(peer);
                 }
-                self.on_card(planner::Listing { key: peer, is_earlier }, &addresses);
+                self.on_card(peer, &addresses);
                 self.on_incarnation(peer_id(&peer), incarnation);
             }
+            RosterChange::Outdated { peer } => self.refuse_outdated(peer_id(&peer)),
             RosterChange::Tags { peer, tags } => self.planner.on_tags(&peer_id(&peer), tags),
             RosterChange::Left { peer, farewell } => {
                 self.gate.set_listed(peer_id(&peer), false);
@@ -77,8 +78,9 @@ impl Network {
         }
     }
 
-    fn on_card(&mut self, listing: planner::Listing, addresses: &[String]) {
-        let peer = peer_id(&listing.key);
+    fn on_card(&mut self, key: PublicKey, addresses: &[String]) {
+        let peer = peer_id(&key);
+        self.outdated.remove(&peer);
         let addresses = addresses.iter().filter_map(|address| address.parse().ok());
         let mut addresses = discovery::one_per_relay(addresses);
         addresses.retain(|address| self.is_routable(address));
@@ -87,7 +89,7 @@ impl Network {
             self.planner.contacts_mut().add_address(peer, address.clone());
         }
         self.gate.set_listed(peer, true);
-        let is_new = self.planner.on_listed(self.clock.now(), peer, listing);
+        let is_new = self.planner.on_listed(self.clock.now(), peer, key);
         self.add_route(peer, addresses, is_new);
     }
 

@@ -39,7 +39,7 @@ impl Carrying {
 impl Network {
     pub(super) fn check_subscribers(&mut self, now: Time) {
         self.carrying.requested.retain(|_, until| *until > now);
-        let strangers = self.peers.iter().filter(|(peer, _)| !self.planner.is_on_rings(peer));
+        let strangers = self.peers.iter().filter(|(peer, _)| !self.planner.is_member(peer));
         let of_strangers: BTreeSet<_> =
             strangers.flat_map(|(_, peer)| peer.topics.iter().copied()).collect();
         for topic in self.topics.values().copied().collect::<Vec<_>>() {

@@ -194,7 +194,6 @@ impl Network {
             is_outsider,
             is_guest: false,
             is_stock: false,
-            has_link_stream: false,
             tcp: TcpDial::default(),
             agent: String::new(),
             failed_punches: None,
@@ -308,6 +307,9 @@ impl Network {
     }
 
     fn on_identified(&mut self, peer: PeerId, connection: ConnectionId, info: identify::Info) {
+        if outdated::is_outdated(&info.agent_version) {
+            return self.refuse_outdated(peer);
+        }
         let theirs = &info.protocol_version;
         if theirs.starts_with("/aether/") && *theirs != identify_protocol(&self.mesh) {
             return self.on_other_mesh(peer, connection, info);
@@ -318,8 +320,6 @@ impl Network {
             |version: &u32| info.protocols.contains(&link_protocol(&self.mesh, *version));
         let speaks_link = !is_outsider && self.config.link_versions.iter().any(is_listed);
         let key = state.key;
-        let link_stream = self.swarm.behaviour().link_stream.protocol();
-        state.has_link_stream = speaks_link && info.protocols.contains(link_stream);
         state.agent = info.agent_version.chars().take(64).collect();
         let link = state.connections.get_mut(&connection);
         let seen = link.as_ref().map(|link| discovery::scope(&link.address));

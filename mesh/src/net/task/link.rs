@@ -37,7 +37,7 @@ impl Network {
     /// dead, and requests take turns among them.
     pub(super) fn post(&mut self, to: PublicKey, frame: Vec<u8>) {
         let peer = peer_id(&to);
-        let is_settled = |known: &Peer| known.has_link_stream && known.connections.len() == 1;
+        let is_settled = |known: &Peer| known.linked && known.connections.len() == 1;
         let fits = frame.len() <= stream::MAX_FRAME;
         if fits && self.peers.get(&peer).is_some_and(is_settled) && !self.budget.is_banned(&to) {
             self.swarm.behaviour_mut().link_stream.send(peer, frame);
@@ -108,9 +108,6 @@ impl Network {
         let to_roster = |event| self.to_roster.try_send(event).then_some(()).ok_or("roster_queue");
         let to_topics = |event| self.to_topics.try_send(event).then_some(()).ok_or("link_queue");
         let queued = match frame_kind::split(bytes)? {
-            (frame_kind::EXCHANGE, body) => {
-                to_roster(RosterEvent::Exchange { from, exchange: from_cbor(body)? })
-            }
             (frame_kind::CARRY, body) => {
                 let id = Hash::from_bytes(from_cbor::<ByteArray<32>>(body)?.into());
                 self.carrying.on_asked(TopicId::from_hash(id), self.clock.now());
@@ -118,6 +115,7 @@ impl Network {
             }
             _ => match Frame::decode(bytes)? {
                 Frame::Roster(message) => to_roster(RosterEvent::Message { from, message }),
+                Frame::Exchange(exchange) => to_roster(RosterEvent::Exchange { from, exchange }),
                 Frame::Services(message) => {
                     let event = ServicesEvent::Message { from, message };
                     self.to_services.try_send(event).then_some(()).ok_or("services_queue")

@@ -99,6 +99,9 @@ pub struct NetworkStatus {
     /// time. Nodes with such a skew receive each other's messages only if directly connected.
     #[serde(default)]
     pub wrong_clocks: Vec<WrongClock>,
+    /// The peers that were refused in the last ten minutes because they run a release before 0.1.2.
+    #[serde(default)]
+    pub outdated: Vec<PeerId>,
 }
 
 fn wrong_clock((peer, ahead): (&PeerId, &i64)) -> WrongClock {
@@ -190,6 +193,7 @@ impl Network {
             }),
             name_server: self.dns.status(),
             wrong_clocks: self.clocks.iter().map(wrong_clock).collect(),
+            outdated: self.outdated_peers(),
         }
     }
 

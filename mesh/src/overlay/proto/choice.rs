@@ -1,4 +1,4 @@
-//! Choosing the members to be connected to. Rules 1 to 5 and 8 of the [planner](super).
+//! Choosing the members to be connected to. Rules 1 to 4 and 7 of the [planner](super).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -123,8 +123,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
             return Choice { wanted: self.members.keys().copied().collect(), ..Choice::default() };
         }
         let max = self.config.max_peers;
-        let (earlier, all): (Vec<_>, Vec<_>) =
-            self.candidates().partition(|it| it.member.listing.is_earlier);
+        let all: Vec<_> = self.candidates().collect();
         let mut subjects = self.participants(&all);
         let start = turn(now).wrapping_mul(max.div_ceil(4)) % subjects.len().max(1);
         subjects.rotate_left(start);
@@ -141,7 +140,6 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
         for (subject, interest, participants) in &subjects {
             choice.add(Some(*subject), further(interest, participants), max);
         }
-        choice.add(None, earlier.iter().map(|it| it.peer), max);
         choice
     }
 

@@ -1,4 +1,4 @@
-//! When to dial the nodes that the roster lacks, and which. Rule 10 of the [planner](super).
+//! When to dial the nodes that the roster lacks, and which. Rule 9 of the [planner](super).
 //!
 //! One connection between the parts of a split mesh merges their rosters. A mesh whose seeds and
 //! former members are all listed causes no dials.

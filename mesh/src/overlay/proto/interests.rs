@@ -94,7 +94,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
 
     fn find_participants(&mut self, subject: Subject) {
         for member in self.members.values_mut() {
-            if subject.is_among(&member.tags, &member.listing.key) {
+            if subject.is_among(&member.tags, &member.key) {
                 member.shared.insert(subject);
             }
         }
@@ -110,7 +110,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
     pub fn on_tags(&mut self, peer: &P, tags: Arc<[u32]>) {
         let Some(member) = self.members.get_mut(peer) else { return };
         let subjects = self.interests.keys().copied();
-        member.shared = subjects.filter(|it| it.is_among(&tags, &member.listing.key)).collect();
+        member.shared = subjects.filter(|it| it.is_among(&tags, &member.key)).collect();
         member.tags = tags;
         self.is_stale = true;
     }
@@ -121,9 +121,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
             return self.members.keys().copied().collect();
         }
         let chosen = subjects.flat_map(|subject| self.choice.partners(subject));
-        let is_earlier = |peer: &&P| self.members.get(peer).is_some_and(|it| it.listing.is_earlier);
-        let all = chosen.chain(self.links.keys().filter(is_earlier));
-        all.copied().filter(|peer| self.links.contains_key(peer)).collect()
+        chosen.copied().filter(|peer| self.links.contains_key(peer)).collect()
     }
 
     /// Returns how many participants in a subject are connected, and how many more this node has
@@ -138,15 +136,14 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
         (connected.filter(|member| shares(member)).count(), stranded.count())
     }
 
-    /// Whether a peer chooses its neighbours on the rings, as members of this release do.
-    pub fn is_on_rings(&self, peer: &P) -> bool {
-        self.members.get(peer).is_some_and(|it| !it.listing.is_earlier)
+    /// Whether the roster lists a peer.
+    pub fn is_member(&self, peer: &P) -> bool {
+        self.members.contains_key(peer)
     }
 
     /// Returns the connected members that other nodes most likely reach too, the likeliest first.
     pub fn hubs(&self) -> Vec<P> {
-        let mut hubs: Vec<_> =
-            self.links.iter().filter(|(peer, _)| self.is_on_rings(peer)).collect();
+        let mut hubs: Vec<_> = self.links.iter().filter(|(peer, _)| self.is_member(peer)).collect();
         hubs.sort_by_key(|(peer, link)| (!self.contacts.is_seed(peer), !link.is_own));
         hubs.into_iter().map(|(peer, _)| *peer).collect()
     }

@@ -39,13 +39,13 @@ impl Fixture {
             dialed: Vec::new(),
             reported: Vec::new(),
         };
-        (0..members).for_each(|peer| fixture.list(peer, false));
+        (0..members).for_each(|peer| fixture.list(peer));
         fixture
     }
 
-    fn list(&mut self, peer: u16, is_earlier: bool) {
+    fn list(&mut self, peer: u16) {
         self.planner.contacts_mut().add_address(peer, peer);
-        self.planner.on_listed(self.now, peer, Listing { key: key(peer), is_earlier });
+        self.planner.on_listed(self.now, peer, key(peer));
     }
 
     fn share(&mut self, subject: Subject, peers: impl IntoIterator<Item = u16>) {
@@ -134,7 +134,7 @@ fn a_link_stays_until_its_replacement_is_connected() {
     let mut fixture = Fixture::new(20);
     fixture.pass(5);
     let before = fixture.connected();
-    (20..900).for_each(|peer| fixture.list(peer, false));
+    (20..900).for_each(|peer| fixture.list(peer));
     for _ in 0..60 {
         fixture.now = fixture.now + SECOND;
         // No dial ever ends.
@@ -176,14 +176,6 @@ fn an_interest_gets_more_partners_named_ones_and_others_for_idle_ones() {
     assert_eq!(&named - &few, [other].into(), "99 is no participant");
     let replaced = partners(Interest { idle: few.clone(), ..Interest::participant(4) });
     assert!((&replaced - &few).len() >= 3);
-}
-
-#[test]
-fn members_of_earlier_releases_are_partners_in_everything() {
-    let mut fixture = Fixture::new(50);
-    (50..80).for_each(|peer| fixture.list(peer, true));
-    fixture.pass(10);
-    assert_eq!(fixture.partners(subject(0)), (50..80).collect());
 }
 
 #[test]
@@ -233,7 +225,7 @@ fn a_member_is_lost_only_if_it_went_without_farewell() {
     let mut fixture = Fixture::new(0);
     assert!(fixture.planner.is_lost(&1), "an earlier run may have known it");
     for farewell in [true, false] {
-        fixture.list(1, false);
+        fixture.list(1);
         assert!(!fixture.planner.is_lost(&1));
         fixture.planner.on_left(1, farewell);
         assert_eq!(fixture.planner.is_lost(&1), !farewell);

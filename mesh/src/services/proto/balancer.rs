@@ -504,7 +504,5 @@ impl Protocol for Balancer {
     }
 }
 
-pub use crate::earlier::services_balancer::*;
-
 #[cfg(test)]
 mod tests;

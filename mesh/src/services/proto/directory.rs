@@ -38,8 +38,8 @@
 //! 9. **Results.** [`instances`](Directory::instances) returns only live instances: those that an
 //!    unexpired announcement lists as serving. Each change is reported once.
 //! 10. **Large meshes.** Among more than 16 members, a member's announcement outlasts `ttl` by up
-//!     to eleven minutes. Among more than 20 that all do so, a node doubles the time to its next
-//!     refresh each time, up to five minutes, and syncs only with its first two neighbours.
+//!     to eleven minutes. Among more than 20, a node doubles the time to its next refresh each
+//!     time, up to five minutes, and syncs only with its first two neighbours.
 //!
 //! Invariant: a remote node's entry is its latest announcement received here, and is no older than
 //! `ttl` plus the gossip delay, or than rule 10 allows.
@@ -114,8 +114,6 @@ pub struct Directory {
     syncs: BTreeMap<PublicKey, SyncRequest>,
     /// The number of syncs that have ended with the last page.
     finished_syncs: u32,
-    /// Whether all members keep announcements as rule 10 says.
-    is_lasting: bool,
     searches: BTreeMap<String, Search>,
     stats: Stats,
     now: Time,
@@ -147,7 +145,6 @@ impl Directory {
             neighbours: BTreeMap::new(),
             syncs: BTreeMap::new(),
             finished_syncs: 0,
-            is_lasting: false,
             searches: BTreeMap::new(),
             stats: Stats::default(),
             now: Time::ZERO,
@@ -156,17 +153,7 @@ impl Directory {
         }
     }
 
-    /// Says whether all members follow rule 10. By default they aren't expected to.
-    #[doc(hidden)]
-    pub fn set_lasting(&mut self, now: Time, is_lasting: bool) {
-        self.is_lasting = is_lasting;
-        if !self.relies_on_members() {
-            self.hasten(now);
-        }
-    }
-
     /// Refreshes this node's announcement as soon as in a small mesh, since some nodes may lack it.
-    #[doc(hidden)]
     pub fn hasten(&mut self, now: Time) {
         self.now = self.now.max(now);
         let wait = self.jittered(self.config.refresh);
@@ -174,7 +161,7 @@ impl Directory {
     }
 
     fn relies_on_members(&self) -> bool {
-        self.is_lasting && self.members.len() > RELIES_ABOVE
+        self.members.len() > RELIES_ABOVE
     }
 
     /// Returns the live instances of a service, local ones first.
@@ -287,7 +274,11 @@ impl Directory {
     }
 
     fn on_member_left(&mut self, peer: PublicKey, farewell: bool) {
+        let was_large = self.relies_on_members();
         let left = self.members.remove(&peer);
+        if was_large && !self.relies_on_members() {
+            self.hasten(self.now);
+        }
         let known = self.table.incarnation(&peer);
         if left.is_some() && left < known {
             return;
@@ -363,8 +354,6 @@ impl Protocol for Directory {
         [self.table.next_expiry(), announce, sync, searches].into_iter().flatten().min()
     }
 }
-
-pub use crate::earlier::services_directory::*;
 
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,6 @@ mod logs;
 mod lookups;
 mod marker;
 mod recovery;
-mod released;
 mod spare;
 mod synced;
 mod throttle;

@@ -229,14 +229,13 @@ async fn a_borrowed_or_forged_capability_gets_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_admins_node_renews_whom_it_refuses_and_earlier_releases_hear_the_refusal() {
+async fn an_admins_node_renews_whom_it_refuses() {
     let (admin, key) = (Admin::found("lapsed"), fresh());
     let target = admin.node().spawn().await.unwrap();
     let lapsed = admin.admit(&key, Role::Writer, wall_now() - 2 * HOUR);
     let address = over(&target, "/tcp/").await.remove(0);
     let shown = lapsed.capability.encode();
     let answer = soon("the answer", liar::show(&key, address, &shown)).await;
-    // An earlier release reads only the refusal code and disconnects.
     let renewed = Capability::decode(&answer[3..]).unwrap();
     let (genesis, none) = (admin.genesis(), Revocations::default());
     let pass = renewed.verify_for(&key.public(), &genesis, wall_now(), &none).unwrap();

@@ -19,6 +19,7 @@ const SEEN: Domain = Domain::new("aether tests gossip id");
 pub(crate) enum Packet {
     /// Between rosters.
     Roster(roster::Message),
+    Exchange(roster::Exchange),
     /// Between directories.
     Directory(directory::Message),
     /// A gossiped announcement and its author, which a real envelope would authenticate.
@@ -29,6 +30,7 @@ impl Packet {
     pub(crate) fn encode(self) -> Vec<u8> {
         match self {
             Self::Roster(message) => [vec![0], Frame::Roster(message).encode()].concat(),
+            Self::Exchange(exchange) => [vec![0], Frame::Exchange(exchange).encode()].concat(),
             Self::Directory(message) => [vec![1], wire::to_cbor(&message)].concat(),
             Self::Gossip(author, bytes) => [&[2], &author.as_bytes()[..], &bytes].concat(),
         }
@@ -39,6 +41,7 @@ impl Packet {
         match kind {
             0 => match Frame::decode(rest) {
                 Ok(Frame::Roster(message)) => Some(Self::Roster(message)),
+                Ok(Frame::Exchange(exchange)) => Some(Self::Exchange(exchange)),
                 _ => None,
             },
             1 => Some(Self::Directory(wire::from_cbor(rest).ok()?)),
@@ -134,7 +137,13 @@ impl Member {
                 roster::Output::Left { peer, farewell } => {
                     self.tell_directory(Event::MemberLeft { peer, farewell });
                 }
-                roster::Output::Forged { .. } => {}
+                roster::Output::Exchange { to, exchange } => {
+                    self.send(to, Packet::Exchange(exchange))
+                }
+                roster::Output::Refuted => self.directory.hasten(self.now),
+                roster::Output::Tags { .. }
+                | roster::Output::Forged { .. }
+                | roster::Output::Outdated { .. } => {}
             }
         }
     }
@@ -182,6 +191,9 @@ impl Member {
     fn on_packet(&mut self, from: PublicKey, packet: Packet) {
         match packet {
             Packet::Roster(message) => self.tell_roster(roster::Input::Message { from, message }),
+            Packet::Exchange(exchange) => {
+                self.tell_roster(roster::Input::Exchange { from, exchange })
+            }
             Packet::Directory(message) => self.tell_directory(Event::Message { from, message }),
             Packet::Gossip(author, bytes) => {
                 if self.spread(from, author, &bytes) {

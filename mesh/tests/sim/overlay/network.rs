@@ -9,8 +9,8 @@ use std::{
 
 use aether_core::{Genesis, MeshId, Protocol as _, PublicKey, SecretKey, Time, wire};
 use aether_mesh::{
-    overlay::proto::{self as overlay, Dial, Listing, Planner},
-    proto::roster::{self, Exchange, Input, Message, Output, Profile, Report, Roster},
+    overlay::proto::{self as overlay, Dial, Planner},
+    proto::roster::{self, Exchange, Input, Message, Output, Profile, Roster},
 };
 use aether_sim::Draw;
 
@@ -155,7 +155,7 @@ impl Network {
         let roster = Roster::new(config, self.mesh, key, machine.runs, profile, seed);
         machine.node = Some(Node {
             id,
-            roster: roster.with_exchanges().with_max_connected(small).with_verifier(|_, _| Ok(())),
+            roster: roster.with_max_connected(small).with_verifier(|_, _| Ok(())),
             planner,
             connections: BTreeMap::new(),
             dialing: BTreeMap::new(),
@@ -252,7 +252,9 @@ impl Network {
                     Frame::Message(message) => {
                         node.roster.handle(now, Input::Message { from: key, message });
                     }
-                    Frame::Exchange(exchange) => node.roster.on_exchange(now, key, exchange),
+                    Frame::Exchange(exchange) => {
+                        node.roster.handle(now, Input::Exchange { from: key, exchange });
+                    }
                 }
             }
             Event::Closed { peer, connection } => {
@@ -298,24 +300,22 @@ impl Network {
                     let at = self.nodes[peer].0;
                     let planner = &mut self.node(host).planner;
                     planner.contacts_mut().add_address(peer, at);
-                    planner.on_listed(now, peer, Listing { key: card.peer(), is_earlier: false });
+                    planner.on_listed(now, peer, card.peer());
                 }
                 Output::Left { peer, farewell } => {
                     let peer = self.ids[&peer];
                     self.node(host).planner.on_left(peer, farewell);
                     self.removed.extend((!farewell).then_some(peer));
                 }
-                Output::Forged { .. } => unreachable!("nobody forges"),
-            }
-        }
-        while let Some(report) = self.node(host).roster.poll_report() {
-            match report {
-                Report::Send { to, exchange } => self.send(host, to, Frame::Exchange(exchange)),
-                Report::Tags { peer, tags } => {
+                Output::Exchange { to, exchange } => self.send(host, to, Frame::Exchange(exchange)),
+                Output::Tags { peer, tags } => {
                     let peer = self.ids[&peer];
                     self.node(host).planner.on_tags(&peer, tags);
                 }
-                _ => {}
+                Output::Refuted => {}
+                Output::Forged { .. } | Output::Outdated { .. } => {
+                    unreachable!("all cards are valid")
+                }
             }
         }
     }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use aether_crdt::proto::time::MAX_LEAD;
 use aether_mesh::{
-    Closed, Egress, Member, Missing, Multiaddr, NameServer, NetworkStatus, Node, Reachability,
-    access::wall_now,
+    Closed, Egress, Member, Missing, Multiaddr, NameServer, NetworkStatus, Node, PeerId,
+    Reachability, access::wall_now,
 };
 use aether_node_api::diagnosis::{Diagnosis, Finding};
 use aether_node_frame::{
@@ -50,6 +50,8 @@ pub struct Facts {
     /// The clock offsets, in seconds, of peers whose clock skew delays messages. Positive if the
     /// peer's clock is ahead.
     pub wrong_clocks: Vec<i64>,
+    /// The peers that were refused for their release.
+    pub outdated: Vec<PeerId>,
     /// A warning about the node's membership of a closed mesh.
     pub access: Option<String>,
     /// Whom a private mesh admits without its secret.
@@ -82,6 +84,7 @@ impl Facts {
             in_use: Vec::new(),
             ahead: clock_leads(&members, wall_now().as_secs()),
             wrong_clocks: network.wrong_clocks.iter().map(|clock| clock.ahead_seconds).collect(),
+            outdated: network.outdated,
             access: node.access().and_then(|access| access.warning),
             unclosed: privacy::unclosed(node),
             links,
@@ -107,6 +110,7 @@ pub fn diagnose(facts: &Facts) -> Diagnosis {
         ip6(facts),
         dns(facts),
         clock(facts),
+        outdated(facts),
         facts.access.as_ref().map(|warning| problem("access", warning, None)),
     ];
     let found = found.into_iter().flatten().chain(privacy::findings(facts));
@@ -314,6 +318,16 @@ fn clock(facts: &Facts) -> Option<Finding> {
         count => format!("{count} peers have skewed clocks: one is {by} {side} this machine's"),
     };
     Some(problem("clock", &says, Some("find the wrong clock, and sync it with NTP")))
+}
+
+fn outdated(facts: &Facts) -> Option<Finding> {
+    let first = facts.outdated.first()?;
+    let says = match facts.outdated.len() {
+        1 => format!("refused {first}, which runs a release before 0.1.2"),
+        count => format!("refused {count} peers that run releases before 0.1.2, such as {first}"),
+    };
+    let advice = "upgrade all nodes to 0.1.2 first, and then to this release";
+    Some(problem("release", &says, Some(advice)))
 }
 
 /// Observations of a relayed peer.

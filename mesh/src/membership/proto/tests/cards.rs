@@ -1,5 +1,7 @@
 //! Rule 1: cards.
 
+use minicbor::bytes::ByteVec;
+
 use super::*;
 
 #[test]
@@ -8,7 +10,12 @@ fn a_later_card_replaces_an_earlier_one() {
     for revision in [2, 3, 1, 3] {
         fixture.says(2, hello([Update::Card(card(2, revision))]));
     }
-    assert_eq!((fixture.joined(), fixture.updated()), (vec![(peer(2), 2)], vec![(peer(2), 3)]));
+    assert_eq!(fixture.joined(), [(peer(2), 2)]);
+    assert_eq!(fixture.roster.members[&peer(2)].card.revision, 3);
+    assert_eq!(fixture.updated(), [], "the profile is the same");
+    let moved = Card::sign(&key(2), &mesh(), INCARNATION, 4, false, profile(9));
+    fixture.says(2, hello([Update::Card(moved)]));
+    assert_eq!(fixture.updated(), [(peer(2), 4)]);
     let later_incarnation = Card::sign(&key(2), &mesh(), INCARNATION + 1, 1, false, profile(2));
     fixture.says(3, hello([Update::Card(later_incarnation)]));
     assert_eq!(fixture.updated(), [(peer(2), 1)]);
@@ -53,6 +60,8 @@ struct LaterBody {
     leaving: bool,
     #[n(4)]
     profile: LaterProfile,
+    #[n(5)]
+    tags_hash: Option<ByteVec>,
     #[n(9)]
     news: String,
 }
@@ -72,17 +81,40 @@ struct LaterProfile {
 
 /// Encodes a card manually, following the documentation of [`Card`].
 fn later_card(n: u8, addresses: Vec<String>, news: &str) -> Vec<u8> {
+    encode_card(n, addresses, Some(Vec::new().into()), news)
+}
+
+fn encode_card(n: u8, addresses: Vec<String>, tags_hash: Option<ByteVec>, news: &str) -> Vec<u8> {
     let profile = LaterProfile { addresses, agent: "later".into(), roles: vec![], load: 3 };
     let peer = (*peer(n).as_bytes()).into();
     let news = news.into();
-    let body = LaterBody { peer, life: INCARNATION, revision: 1, leaving: false, profile, news };
+    let body = LaterBody {
+        peer,
+        life: INCARNATION,
+        revision: 1,
+        leaving: false,
+        profile,
+        tags_hash,
+        news,
+    };
     let body = wire::to_cbor(&body);
     let mut hasher = Domain::new("aether 2026-11 roster card v1").hasher();
     let digest = hasher.update(mesh().as_hash().as_ref()).update(&body).finish();
     let signature = key(n).sign(&digest);
-    let body: minicbor::bytes::ByteVec = body.into();
-    let signature: minicbor::bytes::ByteVec = signature.as_bytes().to_vec().into();
+    let body: ByteVec = body.into();
+    let signature: ByteVec = signature.as_bytes().to_vec().into();
     wire::to_cbor(&(body, signature))
+}
+
+#[test]
+fn a_card_without_tags_is_not_listed_and_only_its_owner_is_refused() {
+    let old = Update::Card(wire::from_cbor(&encode_card(3, Vec::new(), None, "")).unwrap());
+    let mut fixture = Fixture::with_members(Config::default(), [2]);
+    fixture.says(2, hello([old.clone()]));
+    assert_eq!(fixture.outputs, []);
+    fixture.says(3, hello([old]));
+    assert_eq!(fixture.outputs, [Output::Outdated { peer: peer(3) }]);
+    assert!(!fixture.knows(3));
 }
 
 #[test]
@@ -165,21 +197,13 @@ fn another_profile_is_signed_and_reported() {
 }
 
 #[test]
-fn a_new_connection_is_sent_who_we_are_and_whom_we_know() {
+fn a_new_connection_is_sent_our_card_and_a_digest() {
     let mut fixture = Fixture::with_members(Config::default(), 2..40);
     fixture.handle(Input::Connected { peer: peer(50) });
-    let sent = fixture.sent();
-    let [(to, Message::Hello { updates })] = &sent[..] else { panic!("a hello") };
-    assert_eq!((*to, updates.len()), (peer(50), MAX_UPDATES));
-    assert_eq!(updates[0], Update::Card(fixture.roster.card().clone()));
-    let others: BTreeSet<PublicKey> = updates
-        .iter()
-        .filter_map(|update| match update {
-            Update::Card(card) => Some(card.peer()),
-            Update::Suspect { .. } => None,
-        })
-        .collect();
-    assert_eq!(others.len(), MAX_UPDATES, "nobody twice");
+    let own = Update::Card(fixture.roster.card().clone());
+    assert_eq!(fixture.sent(), [(peer(50), hello([own.clone()]))]);
+    let [(to, greeting)] = &fixture.exchanges()[..] else { panic!("one exchange") };
+    assert_eq!((*to, &greeting.updates, greeting.digest.is_some()), (peer(50), &vec![own], true));
 }
 
 #[test]

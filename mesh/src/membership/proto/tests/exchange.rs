@@ -4,9 +4,9 @@ use super::*;
 
 fn roster(n: u8, members: impl IntoIterator<Item = u8>) -> Roster {
     let new = |n| Roster::new(Config::default(), mesh(), key(n), INCARNATION, profile(n), 7);
-    let mut roster = new(n).with_exchanges().with_max_connected(0);
+    let mut roster = new(n).with_max_connected(0);
     for member in members {
-        let card = Update::Card(new(member).with_exchanges().card);
+        let card = Update::Card(new(member).card);
         roster.handle(Time::ZERO, Input::Message { from: peer(member), message: hello([card]) });
     }
     roster.updates = Updates::default();
@@ -18,9 +18,9 @@ fn roster(n: u8, members: impl IntoIterator<Item = u8>) -> Roster {
 struct Pair {
     rosters: [Roster; 2],
     now: Time,
-    /// The updates and the reports that each has received.
+    /// The updates that each has received, and its outputs about tags and refutations.
     updates: [Vec<Update>; 2],
-    reports: [Vec<Report>; 2],
+    reports: [Vec<Output>; 2],
     /// The number of updates that each has sent to third nodes.
     told_to_others: [usize; 2],
 }
@@ -54,25 +54,25 @@ impl Pair {
         let from = self.rosters[side].me();
         let other = self.rosters[1 - side].me();
         while let Some(output) = self.rosters[side].poll_output() {
-            if let Output::Send { to, message } = output
-                && to == other
-            {
-                self.rosters[1 - side].handle(self.now, Input::Message { from, message });
-            }
-        }
-        while let Some(report) = self.rosters[side].poll_report() {
-            let Report::Send { to, exchange } = report else {
-                self.reports[side].push(report);
-                continue;
+            let input = match output {
+                Output::Send { to, message } if to == other => Input::Message { from, message },
+                Output::Exchange { to, exchange } if to == other => {
+                    let bytes = wire::to_cbor(&exchange);
+                    assert!(bytes.len() < crate::link::proto::MAX_FRAME);
+                    self.updates[1 - side].extend(exchange.updates);
+                    Input::Exchange { from, exchange: wire::from_cbor(&bytes).unwrap() }
+                }
+                Output::Exchange { exchange, .. } => {
+                    self.told_to_others[side] += exchange.updates.len();
+                    continue;
+                }
+                Output::Tags { .. } | Output::Refuted => {
+                    self.reports[side].push(output);
+                    continue;
+                }
+                _ => continue,
             };
-            if to != other {
-                self.told_to_others[side] += exchange.updates.len();
-                continue;
-            }
-            let bytes = wire::to_cbor(&exchange);
-            assert!(bytes.len() < crate::link::proto::MAX_FRAME);
-            self.updates[1 - side].extend(exchange.updates);
-            self.rosters[1 - side].on_exchange(self.now, from, wire::from_cbor(&bytes).unwrap());
+            self.rosters[1 - side].handle(self.now, input);
         }
     }
 }
@@ -124,12 +124,12 @@ fn tags_arrive_however_many_and_a_refutation_does_not_repeat_them() {
         pair.rosters[0].advertise(pair.now, &(0..count).collect());
         pair.pass(1);
         let tags = (0..count).collect();
-        assert_eq!(pair.reports[1].pop(), Some(Report::Tags { peer: peer(1), tags }));
+        assert_eq!(pair.reports[1].pop(), Some(Output::Tags { peer: peer(1), tags }));
     }
     let suspicion = Update::suspect(peer(1), pair.rosters[0].card.version());
     pair.rosters[0].handle(pair.now, Input::Message { from: peer(2), message: hello([suspicion]) });
     pair.pass(20);
-    assert_eq!(pair.reports, [vec![Report::Refuted], vec![]]);
+    assert_eq!(pair.reports, [vec![Output::Refuted], vec![]]);
     assert!(pair.rosters[1].members[&peer(1)].has_tags);
 }
 
@@ -178,16 +178,8 @@ fn tags_that_the_card_does_not_name_are_ignored() {
     let mut roster = roster(1, []);
     let updates = vec![Update::Card(owner.card)];
     let tags = vec![((*peer(2).as_bytes()).into(), vec![0, 0, 0, 8].into())];
-    roster.on_exchange(Time::ZERO, peer(2), Exchange { updates, tags, ..Exchange::default() });
+    roster.on_exchange(peer(2), Exchange { updates, tags, ..Exchange::default() });
     assert!(!roster.members[&peer(2)].has_tags);
-}
-
-#[test]
-fn a_peer_of_an_earlier_release_is_sent_cards_unasked() {
-    let earlier = Roster::new(Config::default(), mesh(), key(2), INCARNATION, profile(2), 7);
-    let mut pair = Pair::connect([roster(1, 3..12), earlier]);
-    pair.pass(1);
-    assert_eq!(pair.rosters[1].members.len(), 10);
 }
 
 #[test]

@@ -206,7 +206,7 @@ fn a_node_that_hears_nobody_doubts_itself() {
 }
 
 #[test]
-fn doubt_that_passes_takes_no_patience_with_the_others_along() {
+fn recovered_local_health_does_not_shorten_running_suspicions() {
     let mut fixture = Fixture::with_members(Config::default(), 2..6);
     fixture.answering.clear();
     let start = fixture.now;
@@ -218,6 +218,7 @@ fn doubt_that_passes_takes_no_patience_with_the_others_along() {
     assert!(doubt >= 2 && suspects.len() >= 2, "{doubt} {suspects:?}");
     // One suspect responds again, and its acks restore local health.
     fixture.answering.insert(peer(suspects[0]));
+    fixture.roster.forget_probe(&peer(suspects[0]));
     for _ in 0..10 {
         fixture.handle(Input::Disconnected { peer: peer(suspects[0]) });
         fixture.pass_ms(1);

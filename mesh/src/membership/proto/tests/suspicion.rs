@@ -340,8 +340,12 @@ fn a_stranger_that_speaks_up_is_asked_for_its_card() {
         Input::Message { from: peer(ME), message: Message::Ping { number: 2, updates: vec![] } },
     );
     while let Some(output) = stranger.poll_output() {
-        if let Output::Send { message, .. } = output {
-            fixture.says(7, message);
+        match output {
+            Output::Send { message, .. } => fixture.says(7, message),
+            Output::Exchange { exchange, .. } => {
+                fixture.handle(Input::Exchange { from: peer(7), exchange });
+            }
+            _ => {}
         }
     }
     assert!(fixture.knows(7));

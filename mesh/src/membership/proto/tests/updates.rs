@@ -1,6 +1,6 @@
 //! Rules 6 to 8: news, leaving, bounds.
 
-use super::*;
+use super::{super::exchange::MAX_SENT, *};
 
 // Rule 6: news.
 
@@ -12,7 +12,7 @@ fn news_is_passed_on_at_once_to_a_few_and_only_once() {
     for _ in 0..2 {
         fixture.says(50, hello([Update::Card(card(50, 2))]));
     }
-    let sent = fixture.sent();
+    let sent = fixture.exchanges();
     assert!((2..=4).contains(&sent.len()), "{sent:?}");
     assert!(sent.iter().all(|(to, _)| fixture.roster.connected.contains(to)));
     fixture.pass_ms(60_000);
@@ -20,36 +20,19 @@ fn news_is_passed_on_at_once_to_a_few_and_only_once() {
 }
 
 #[test]
-fn pings_carry_every_card_in_the_end() {
-    let mut fixture = Fixture::with_members(Config::default(), 2..8);
-    fixture.pass_ms(60_000);
-    fixture.pings.clear();
-    fixture.pass_ms(600_000);
-    assert!(fixture.pings.iter().all(|(_, _, updates)| updates.len() <= 1));
-    let notified = fixture.pings.iter().flat_map(|(_, _, updates)| updates);
-    let notified: BTreeSet<PublicKey> = notified
-        .filter_map(|update| match update {
-            Update::Card(card) => Some(card.peer()),
-            Update::Suspect { .. } => None,
-        })
-        .collect();
-    assert_eq!(notified, (1..8).map(peer).collect(), "our own among them");
-}
-
-#[test]
 fn much_news_goes_in_several_messages() {
     let mut fixture = Fixture::with_members(Config::default(), [2]);
     fixture.handle(Input::Connected { peer: peer(2) });
     fixture.outputs.clear();
-    (3..103).for_each(|n| fixture.says(n, hello([Update::Card(card(n, 1))])));
-    fixture.pass_ms(50);
-    let mut sizes = Vec::new();
-    for (_, message) in fixture.sent() {
-        if let Message::Hello { updates } = message {
-            sizes.push(updates.len());
-        }
+    for n in 0..300_u16 {
+        let key = SecretKey::from_bytes(*Domain::new("test").hash(&n.to_be_bytes()).as_bytes());
+        let card = Card::sign(&key, &mesh(), INCARNATION, 1, false, profile(3));
+        fixture.roster.queue_news(Update::Card(card), peer(3));
     }
-    assert_eq!((sizes.iter().sum::<usize>(), sizes.iter().max()), (100, Some(&MAX_UPDATES)));
+    fixture.pass_ms(50);
+    let sizes: Vec<usize> =
+        fixture.exchanges().iter().map(|(_, sent)| sent.updates.len()).collect();
+    assert_eq!(sizes, [MAX_SENT, 300 - MAX_SENT]);
 }
 
 #[test]
@@ -117,7 +100,11 @@ fn over_the_bound_a_newcomer_is_left_out_and_still_answered() {
     fixture.says(9, Message::Ping { number: 1, updates: vec![] });
     assert_eq!(fixture.sent().len(), 1);
     fixture.says(2, hello([Update::Card(card(2, 2))]));
-    assert_eq!(fixture.updated(), [(peer(2), 2)], "those listed are kept up to date");
+    assert_eq!(
+        fixture.roster.members[&peer(2)].card,
+        card(2, 2),
+        "those listed are kept up to date"
+    );
 }
 
 #[test]

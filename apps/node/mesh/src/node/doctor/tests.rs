@@ -92,6 +92,8 @@ fn a_name_server_is_missed_by_who_begins_with_names() {
 
 #[test]
 fn clocks_that_keep_messages_back_are_reported() {
+    let old = finding_text("release", true, |facts| facts.outdated = vec![PeerId::random()]);
+    assert!(old.contains("upgrade all nodes to 0.1.2 first"), "{old}");
     let clock = finding_text("clock", true, |facts| facts.wrong_clocks = vec![-7200]);
     assert!(clock.contains("2h") && clock.contains("behind"), "{clock}");
     let clocks = finding_text("clock", true, |facts| facts.wrong_clocks = vec![7200, 7300]);

@@ -202,7 +202,6 @@ fn some_of_those_that_a_search_found_are_asked() {
 fn among(members: u8) -> Fixture {
     let mut f = Fixture::new(Config::default());
     (2..2 + members).for_each(|n| f.handle(Event::Member { peer: peer(n), life: 1 }));
-    f.directory.set_lasting(f.now, true);
     f
 }
 
@@ -215,6 +214,20 @@ fn in_a_large_mesh_refreshes_become_rare() {
         let count = f.announced().len();
         assert!(expected.contains(&count), "{count} an hour among {members}");
     }
+}
+
+#[test]
+fn refreshes_are_frequent_again_once_the_mesh_is_small() {
+    let mut f = among(21);
+    f.handle(Event::Serve(instance("store", 1)));
+    f.pass_ms(3_600_000);
+    f.announced();
+    while f.announced().is_empty() {
+        f.pass_ms(1000);
+    }
+    f.handle(Event::MemberLeft { peer: peer(2), farewell: true });
+    f.advance(2 * Config::default().refresh);
+    assert!(!f.announced().is_empty());
 }
 
 #[test]
