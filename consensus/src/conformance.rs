@@ -337,7 +337,5 @@ impl Instance {
     }
 }
 
-pub use crate::earlier::conformance::*;
-
 #[cfg(test)]
 mod tests;

@@ -63,11 +63,9 @@
 //!   wrong copy.
 //! - [`conformance`]: a determinism check for your state machine.
 //! - [`Genesis`], [`Validators`] and [`Validator`]: a group's initial configuration.
-//! - [`proto`]: the core of Simplex (Chan and Pass, 2023). It is pure, so simulations run the
-//!   production code.
 //!
-//! Consensus proofs, and a client that verifies them from bytes alone, are in the crate
-//! `aether-light`.
+//! The protocol is Simplex (Chan and Pass, 2023). Consensus proofs, and a client that verifies them
+//! from bytes alone, are in the crate `aether-light`.
 //!
 //! # Source layout
 //!
@@ -105,7 +103,6 @@
 mod barriers;
 mod clocks;
 mod comparison;
-mod earlier;
 mod elections;
 mod execution;
 mod founding;
@@ -113,8 +110,10 @@ mod history;
 mod light;
 #[cfg_attr(not(feature = "net"), allow(dead_code, reason = "only the driver stores anchors"))]
 mod member;
+#[doc(hidden)]
 pub mod proto;
 pub mod raft;
+#[doc(hidden)]
 pub mod sharing;
 mod simplex;
 mod snapshots;

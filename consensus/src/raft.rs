@@ -52,6 +52,7 @@
 
 #[cfg(feature = "net")]
 pub mod backup;
+#[doc(hidden)]
 pub mod proto;
 
 #[cfg(feature = "net")]

@@ -103,7 +103,6 @@ mod application;
 mod block;
 mod cluster;
 mod date;
-mod earlier;
 #[doc(hidden)]
 pub mod endpoint;
 mod error;
@@ -160,5 +159,3 @@ pub use self::{
     upgrades::{Upgrade, UpgradeError},
     wallet::Wallet,
 };
-
-pub use crate::earlier::root::*;

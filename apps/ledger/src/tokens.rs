@@ -215,5 +215,3 @@ impl Application for Tokens {
         }
     }
 }
-
-pub use crate::earlier::tokens::*;

@@ -53,7 +53,6 @@
 mod certificate;
 mod checkpoint;
 mod client;
-mod earlier;
 mod evidence;
 mod group;
 mod handover;

@@ -181,5 +181,3 @@ impl SparseProof {
         Ok(Self { siblings, entry })
     }
 }
-
-pub use crate::earlier::sparse::*;

@@ -13,8 +13,8 @@
 //! # Progress
 //!
 //! The honest validators are a quorum, so no other answer is needed. A round also passes by a block
-//! that was requested after it opened. That serves if too few validators know the question, or if
-//! a block that one has voted for doesn't become final.
+//! that was requested after it opened. That serves if too few validators can answer, or if a block
+//! that one has voted for doesn't become final.
 //!
 //! A follower that can't link to a quorum asks its peers to pass a barrier for it, and takes the
 //! word of one. It depends on them for its blocks anyway.
@@ -70,8 +70,6 @@ pub(crate) enum Reach {
     Nobody,
     /// It is a follower whose peers are no quorum.
     Few,
-    /// It is linked to a quorum, but only with validators whose release doesn't answer.
-    OlderQuorum,
     Quorum,
 }
 
@@ -279,7 +277,7 @@ impl<T> Barriers<T> {
 
     fn wants_round(&self) -> bool {
         // Two followers must not delegate to each other in circles.
-        let is_delegated = self.reach >= Reach::OlderQuorum
+        let is_delegated = self.reach == Reach::Quorum
             && self.delegations.values().any(|delegation| delegation.ours > self.last_opened);
         is_delegated || self.waiting.back().is_some_and(|last| last.round > self.last_opened)
     }
@@ -320,11 +318,7 @@ impl<T> Barriers<T> {
                 outputs.push(Output::ToEverybody(Message::Delegate { round }));
             }
         }
-        let needs_block = match self.reach {
-            Reach::Quorum => now >= oldest.since + FALLBACK_DELAY,
-            Reach::OlderQuorum => true,
-            Reach::Few | Reach::Nobody => false,
-        };
+        let needs_block = self.reach == Reach::Quorum && now >= oldest.since + FALLBACK_DELAY;
         if needs_block && self.block_for.is_none() && now >= self.next_block_at {
             self.block_for = Some(round);
             outputs.push(Output::RequestBlock);

@@ -74,8 +74,6 @@ pub struct Comparison {
     me: PublicKey,
     validators: Validators,
     peers: BTreeMap<PublicKey, Reporter>,
-    /// The linked peers of releases that don't report, each with the epoch of its messages.
-    older: BTreeMap<PublicKey, u64>,
     /// When this member last had all blocks that the validators reported.
     current_at: Option<Time>,
     block_time: u64,
@@ -84,14 +82,7 @@ pub struct Comparison {
 impl Comparison {
     /// Creates the comparison of the member `me`, which has heard nobody yet.
     pub const fn new(me: PublicKey, validators: Validators) -> Self {
-        Self {
-            me,
-            validators,
-            peers: BTreeMap::new(),
-            older: BTreeMap::new(),
-            current_at: None,
-            block_time: 0,
-        }
+        Self { me, validators, peers: BTreeMap::new(), current_at: None, block_time: 0 }
     }
 
     /// Enters an epoch with these validators.
@@ -101,7 +92,6 @@ impl Comparison {
 
     /// Notes a peer's report.
     pub fn on_report(&mut self, now: Time, from: PublicKey, report: Report) {
-        self.older.remove(&from);
         let clock = PeerClock::new(now, report.clock);
         let peer = self.peers.entry(from).or_insert(Reporter {
             report,
@@ -157,16 +147,8 @@ impl Comparison {
         runs.get(turn.checked_rem(runs.len())?).copied()
     }
 
-    /// Notes a message of a peer whose release doesn't report.
-    pub fn on_older_release(&mut self, from: PublicKey, epoch: u64) {
-        self.peers.remove(&from);
-        let known = self.older.entry(from).or_default();
-        *known = epoch.max(*known);
-    }
-
     /// Notes which peers are still linked. A validator that differed keeps counting as different.
     pub fn retain_links(&mut self, is_linked: impl Fn(&PublicKey) -> bool) {
-        self.older.retain(|key, _| is_linked(key));
         self.peers.retain(|key, peer| {
             peer.is_linked &= is_linked(key);
             peer.is_linked || self.validators.index(key).is_some()
@@ -209,7 +191,7 @@ impl Comparison {
 
     /// Whether a peer has said anything on its current link.
     pub fn has_heard(&self, key: &PublicKey) -> bool {
-        self.older.contains_key(key) || self.peers.get(key).is_some_and(|peer| peer.is_linked)
+        self.peers.get(key).is_some_and(|peer| peer.is_linked)
     }
 
     /// Whether so many validators have another block or state that no quorum shares this member's.

@@ -72,7 +72,7 @@ pub(crate) trait Machine: Any + Send {
     );
     fn end(&self, context: &Context<'_>, state: &mut State<'_>);
     fn on_quorum_rules(&self, context: &Context<'_>, version: u64, state: &mut State<'_>);
-    fn excludes_old_release(&self, state: &View<'_>) -> bool;
+    fn wants_first_block_mark(&self, state: &View<'_>) -> bool;
     fn on_first_block_mark(&self, state: &mut State<'_>);
 }
 
@@ -167,8 +167,8 @@ impl<S: StateMachine> Machine for S {
         StateMachine::on_quorum_rules(self, context, version, state);
     }
 
-    fn excludes_old_release(&self, state: &View<'_>) -> bool {
-        StateMachine::excludes_old_release(self, state)
+    fn wants_first_block_mark(&self, state: &View<'_>) -> bool {
+        StateMachine::wants_first_block_mark(self, state)
     }
 
     fn on_first_block_mark(&self, state: &mut State<'_>) {

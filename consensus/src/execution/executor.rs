@@ -86,9 +86,6 @@ pub(crate) struct Execution {
     sessions: Sessions,
     /// The newest rules that a quorum has, by the validators' reports.
     quorum_rules: Option<QuorumRules>,
-    /// Whether a member of release 0.1.0 has spoken. This is never unset, so that no peer can keep
-    /// leaders and voters at odds over the mark of block 1.
-    has_met_old_release: bool,
     /// The equivocating validators that were reported to the application.
     offenders: BTreeMap<(u64, u16), Offence>,
     /// Evidence not yet reported to the application, by epoch and validator index.
@@ -129,7 +126,6 @@ impl Execution {
             preimages: BTreeSet::new(),
             sessions: Sessions::default(),
             quorum_rules: None,
-            has_met_old_release: false,
             offenders: BTreeMap::new(),
             evidence: BTreeMap::new(),
             unverified: Vec::new(),

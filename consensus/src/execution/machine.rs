@@ -75,7 +75,7 @@ pub trait StateMachine: Send + 'static {
     /// members that disagree on it diverge. A new group can return a constant. In a running group,
     /// read the limit from a row, and raise it by a command once all members have been upgraded.
     ///
-    /// A command above 64 KiB is split into [parts](crate::proto::parts), and takes about two
+    /// A command above 64 KiB is split into parts, and takes about two
     /// blocks per MiB. Only its submitter [checks](Self::check) it, and it is not
     /// [prepared](Self::prepare).
     fn max_command(&self, state: &View<'_>) -> usize {
@@ -182,7 +182,7 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Whether the block that this member is about to propose, with these `commands`, should
-    /// [state](crate::proto::quorum_rules) that a quorum has the [rules](Self::rules) up to
+    /// state that a quorum has the [rules](Self::rules) up to
     /// `version`. `state` may lack the last few blocks. Never called under Raft.
     fn wants_quorum_rules(
         &self,
@@ -201,17 +201,16 @@ pub trait StateMachine: Send + 'static {
         let _ = (context, version, state);
     }
 
-    /// Whether this group executes in a way that release 0.1.0 doesn't, though that release accepts
-    /// its genesis. Before block 1, this asks the leader to
-    /// [mark](crate::proto::quorum_rules::FIRST_BLOCK_MARK) that block, which it does unless it has
-    /// met a member of that release. Afterwards, such members get no answers.
-    fn excludes_old_release(&self, state: &View<'_>) -> bool {
+    /// Whether block 1 is to have the [mark](crate::proto::quorum_rules::FIRST_BLOCK_MARK).
+    #[doc(hidden)]
+    fn wants_first_block_mark(&self, state: &View<'_>) -> bool {
         let _ = state;
         false
     }
 
     /// Called before [`begin`](Self::begin) in block 1, if that block is
-    /// [marked](Self::excludes_old_release).
+    /// [marked](Self::wants_first_block_mark).
+    #[doc(hidden)]
     fn on_first_block_mark(&self, state: &mut State<'_>) {
         let _ = state;
     }
@@ -476,7 +475,7 @@ pub struct Applied<R> {
     pub block: Hash,
     /// The item's index in the block.
     pub index: u32,
-    /// The index among the item's [commands](crate::proto::item::Commands). Commands that a member
+    /// The index among the item's commands. Commands that a member
     /// submits together form one item.
     pub place: u32,
     /// The state machine's reply.

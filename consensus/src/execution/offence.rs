@@ -3,7 +3,8 @@
 use aether_core::wire::Reader;
 use aether_light::Evidence;
 
-/// A validator's conflicting votes. Snapshots and release 0.1.0 keep only the epoch and the index.
+/// A validator's conflicting votes. Snapshots, and rows without evidence, have only the epoch and
+/// the index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Offence {

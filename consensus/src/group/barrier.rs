@@ -25,8 +25,7 @@ impl<S: StateMachine> Group<S> {
     /// that on the honesty of the members that it is linked to.
     ///
     /// **Cost.** One round trip to a quorum, which concurrent calls share; none for an only
-    /// validator. It takes a block, like [`query`](Self::query), after two seconds, or if the
-    /// validators are no quorum without those of release 0.1.0.
+    /// validator. It takes a block, like [`query`](Self::query), after two seconds.
     ///
     /// # Errors
     /// The member stopped, or its state differs from that of the validators.

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new validator may take to show that it has joined the group.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A state machine whose validators [elect](crate::proto::ballots) their successors.
+/// A state machine whose validators elect their successors.
 ///
 /// Add a command that carries a ballot, and pass it to [`count_ballot`](Self::count_ballot) in
 /// [`apply`](StateMachine::apply). Validators then call [`Group::vote`], and a candidate calls

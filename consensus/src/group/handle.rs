@@ -243,7 +243,7 @@ impl<S: StateMachine> Group<S> {
     /// Returns a proof that an item is final, or `None` if there is no such item. A command's item
     /// is at [`Applied::height`] and [`Applied::index`]. Verifying the proof needs the validator
     /// set, but no node. This call reads the block. For a command above 64 KiB, the item contains
-    /// only the last [part](crate::proto::parts), so [prove a row](Self::prove_row) that the
+    /// only the last part, so [prove a row](Self::prove_row) that the
     /// command wrote instead.
     ///
     /// # Errors

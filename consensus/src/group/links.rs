@@ -17,8 +17,7 @@
 //! | 7 | a [message](crate::proto::barriers::Message) of a read barrier |
 //! | 8 | a [message](crate::proto::history::Message) about old blocks |
 //!
-//! Release 0.1.0 closes a link at a frame of kind 4 or above. So a member sends those only to peers
-//! that have sent the [`GREETING`], and itself ignores kinds that it doesn't know.
+//! Each end begins with the [`GREETING`]. A member ignores the kinds that it doesn't know.
 
 mod peers;
 mod slow_frames;
@@ -79,7 +78,7 @@ pub(super) const BARRIER: u8 = 7;
 pub(super) const HISTORY: u8 = 8;
 /// The first byte of a frame with the height of a state that a proof waits for.
 pub(super) const PROVING: u8 = 9;
-/// The first frame on a link. To release 0.1.0 it is an empty list of commands.
+/// The first frame on a link. Release 0.1.2 sends no frames of kind 4 and above without it.
 pub(super) const GREETING: &[u8] = &[COMMANDS];
 
 /// The maximum frame length.
@@ -138,16 +137,12 @@ pub(crate) struct Link {
     frames: mpsc::Sender<Bytes>,
     /// The number of bytes queued.
     unsent: Arc<AtomicUsize>,
-    has_greeted: bool,
     opened: Instant,
 }
 
 impl Link {
     /// Queues a frame. Returns `false` if there is no capacity for it.
     fn send(&self, bytes: &Bytes) -> bool {
-        if !self.has_greeted && bytes.first() >= Some(&REPORT) {
-            return true;
-        }
         let before = self.unsent.fetch_add(bytes.len(), Relaxed);
         before <= MAX_UNSENT.1 && self.frames.try_send(bytes.clone()).is_ok()
     }
@@ -371,8 +366,7 @@ async fn run_link(stream: Stream, number: u64, sink: EventSink) -> bool {
     let mut reader = slow_frames.watch(reader);
     let (frames, unsent) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
     let waiting = Arc::new(AtomicUsize::new(0));
-    let link =
-        Link { number, frames, unsent: Arc::clone(&waiting), has_greeted: false, opened: now() };
+    let link = Link { number, frames, unsent: Arc::clone(&waiting), opened: now() };
     link.send(&Bytes::from_static(GREETING));
     if events.send(Event::Up { peer, link }).await.is_err() {
         return false;

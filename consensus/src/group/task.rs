@@ -29,7 +29,6 @@ mod commands;
 mod finalized;
 mod frames;
 mod lag;
-mod older_peers;
 mod opening;
 mod outputs;
 mod persistence;

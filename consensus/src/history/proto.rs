@@ -56,7 +56,7 @@ impl Fetcher {
             }
         }
         let holder = |(key, report): &&(PublicKey, Report)| {
-            !self.paused.contains_key(key) && has_block(report, wanted.0) == Some(true)
+            !self.paused.contains_key(key) && has_block(report, wanted.0)
         };
         let Some((peer, _)) = peers.iter().find(holder) else { return Step::GiveUp };
         self.open = Some((*peer, wanted, now + TIMEOUT));
@@ -74,10 +74,10 @@ impl Fetcher {
     }
 }
 
-/// Whether a peer serves a block. Returns `None` if its release doesn't say.
-fn has_block(report: &Report, height: u64) -> Option<bool> {
+/// Whether a peer serves a block.
+fn has_block(report: &Report, height: u64) -> bool {
     let is_halted = matches!(report.activity, Activity::Halted(_));
-    report.begins_after.map(|base| base < height && height <= report.height && !is_halted)
+    report.begins_after < height && height <= report.height && !is_halted
 }
 
 /// How a member's old blocks compare with those of its peers.
@@ -96,13 +96,14 @@ pub struct History {
 
 impl History {
     /// Compares a member with its peers. `checkpoint` is the height of the latest snapshot, above
-    /// which all members keep the blocks. A peer that doesn't say what it has counts as having all.
+    /// which all members keep the blocks.
     pub fn of(own: &Report, checkpoint: u64, peers: &[(PublicKey, Report)]) -> Self {
-        let Some(base) = own.begins_after.filter(|_| own.is_archive) else {
+        if !own.is_archive {
             return Self::default();
-        };
+        }
+        let base = own.begins_after;
         let has_all = |(_, peer): &(PublicKey, Report)| {
-            peer.begins_after.is_none_or(|first| first <= base && peer.height >= checkpoint)
+            peer.begins_after <= base && peer.height >= checkpoint
         };
         let is_last_copy = base < checkpoint && !peers.is_empty() && !peers.iter().any(has_all);
         let can_fetch = |(_, peer): &&(PublicKey, Report)| {
@@ -110,7 +111,7 @@ impl History {
         };
         Self {
             missing: base,
-            is_fetching: peers.iter().any(|(_, peer)| has_block(peer, base) == Some(true)),
+            is_fetching: peers.iter().any(|(_, peer)| has_block(peer, base)),
             is_last_copy,
             awaited: peers.iter().find(can_fetch).map(|(key, _)| *key),
         }
@@ -127,13 +128,13 @@ mod tests {
         PublicKey::from_bytes([number; 32])
     }
 
-    fn member(begins_after: Option<u64>, height: u64, is_archive: bool) -> Report {
+    fn member(begins_after: u64, height: u64, is_archive: bool) -> Report {
         Report { begins_after, is_archive, ..Report::new(0, height, ZERO, ZERO) }
     }
 
     #[test]
     fn each_holder_is_asked_in_turn_and_again_after_a_pause() {
-        let bases = [Some(50), None, Some(0), Some(49)];
+        let bases = [50, 60, 0, 49];
         let peers: Vec<_> = (0..).map(key).zip(bases.map(|base| member(base, 90, true))).collect();
         let wanted = (50, ZERO);
         let mut fetcher = Fetcher::default();
@@ -151,15 +152,14 @@ mod tests {
 
     #[test]
     fn a_copy_is_the_last_unless_a_peer_has_all_of_it() {
-        let own = member(Some(10), 90, true);
+        let own = member(10, 90, true);
         // The peer, and whether the copy is the last, is awaited, and is being completed.
         for (peer, expected) in [
-            (member(Some(10), 90, false), [false, false, false]),
-            (member(Some(9), 80, true), [false, false, true]),
-            (member(None, 90, false), [false, false, false]),
-            (member(Some(11), 90, false), [true, false, false]),
-            (member(Some(11), 90, true), [true, true, false]),
-            (member(Some(0), 79, true), [true, true, true]),
+            (member(10, 90, false), [false, false, false]),
+            (member(9, 80, true), [false, false, true]),
+            (member(11, 90, false), [true, false, false]),
+            (member(11, 90, true), [true, true, false]),
+            (member(0, 79, true), [true, true, true]),
         ] {
             let history = History::of(&own, 80, &[(key(1), peer)]);
             let found = [history.is_last_copy, history.awaited.is_some(), history.is_fetching];

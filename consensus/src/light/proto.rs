@@ -246,7 +246,5 @@ pub fn presence<E>(
     Err(TreeError::Torn)
 }
 
-pub use crate::earlier::light_proto::*;
-
 #[cfg(test)]
 mod tests;

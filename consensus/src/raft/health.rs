@@ -70,8 +70,7 @@ pub enum MemberState {
     NoCopy,
     /// The node doesn't respond.
     Down,
-    /// The member or its leader runs an older release that sends no status reports, or its leader
-    /// is [unreachable](Health::unreachable_leader).
+    /// The member's leader is [unreachable](Health::unreachable_leader).
     Unknown,
     /// The member runs on a copy of its data folder, which may be old. It has no vote until it has
     /// heard every other member, or a leader.
@@ -112,9 +111,6 @@ pub(super) fn lacks_room(findings: &BTreeMap<PublicKey, Finding>, members: &Memb
 #[derive(Clone, Copy)]
 enum Leader<'a> {
     None,
-    /// A leader that is known only from its followers' reports, because it runs an older release
-    /// that sends no report.
-    Silent(ReplicaId),
     /// A leader that has followers, but didn't answer.
     Unreachable(ReplicaId),
     Reporting(&'a Report),
@@ -130,7 +126,6 @@ impl<'a> Leader<'a> {
         }
         let Some(followed) = latest.find_map(|report| report.leader) else { return Self::None };
         match findings.get(&followed.node) {
-            Some(Finding::OlderRelease) => Self::Silent(followed),
             Some(Finding::Down) => Self::Unreachable(followed),
             _ => Self::None,
         }
@@ -143,7 +138,6 @@ impl<'a> Leader<'a> {
     const fn id(self) -> Option<ReplicaId> {
         match self {
             Self::None | Self::Unreachable(_) => None,
-            Self::Silent(id) => Some(id),
             Self::Reporting(report) => Some(report.replica),
         }
     }
@@ -152,7 +146,6 @@ impl<'a> Leader<'a> {
     fn state_of(self, id: &ReplicaId) -> MemberState {
         let report = match self {
             Self::None | Self::Unreachable(_) => return MemberState::NoLeader,
-            Self::Silent(_) => return MemberState::Unknown,
             Self::Reporting(report) if report.replica == *id => return MemberState::Current,
             Self::Reporting(report) => report,
         };
@@ -176,8 +169,6 @@ fn state(id: &ReplicaId, finding: Option<&Finding>, leader: Leader<'_>) -> Membe
     match finding {
         None | Some(Finding::Down) => MemberState::Down,
         Some(Finding::NoCopy | Finding::Namesake | Finding::Successor) => MemberState::NoCopy,
-        Some(Finding::OlderRelease) if leader.id().is_none() => MemberState::Unknown,
-        Some(Finding::OlderRelease) => leader.state_of(id),
         Some(Finding::Copy { report: None, .. }) => MemberState::Stopped,
         Some(Finding::Copy { report: Some(report), .. }) => match report {
             _ if report.replica != *id => MemberState::NoCopy,

@@ -147,8 +147,8 @@ pub(super) fn of(node: &Node) -> BoxFuture<'_, Result<mpsc::Sender<Request>, Ope
         }
         let node = node.beside();
         let accept = async |name| node.accept_streams(name).await.map_err(|_| OpenError::Closed);
-        // Accept inquiries first: peers assume that a node runs an older release if it accepts the
-        // other streams but not inquiries.
+        // Accept inquiries first: release 0.1.2 takes a node that accepts only the other streams
+        // for one that can't report.
         let streams = Streams {
             askers: accept(inquiry::STREAM).await?,
             large: accept(links::LARGE_STREAM).await?,
@@ -351,11 +351,10 @@ impl Host {
     }
 
     fn on_frame(&mut self, peer: PublicKey, greeting: &Greeting, frame: Frame) {
-        let Frame { mut mark, envelopes, sent, awaits_large } = frame;
+        let Frame { mark, envelopes, sent, awaits_large } = frame;
+        let mut mark = Some(mark);
         let now = self.clock.now();
-        if let Some(sent) = sent {
-            self.io.links.on_frame(now, &peer, sent, awaits_large);
-        }
+        self.io.links.on_frame(now, &peer, sent, awaits_large);
         for envelope in envelopes {
             let Some(slot) = self.slots.get(&envelope.group).copied() else { continue };
             // Trust and store a peer's mark only if the peer knows a group's secret.

@@ -36,7 +36,6 @@ use super::{
     report::{Report, read_flag, read_list},
     storage::encode,
     ticket::{Invitation, MAX_NAME, Secret, Tombstone},
-    transfer,
 };
 
 /// The name of the streams.
@@ -75,8 +74,6 @@ enum Held {
 pub(super) enum Finding {
     /// The node has not answered.
     Down,
-    /// The node has Raft groups, but runs a release that doesn't support inquiries.
-    OlderRelease,
     /// The node has no copy of the group, or only a superseded group of the same name.
     NoCopy,
     /// The node has an unrelated group of the same name.
@@ -239,13 +236,7 @@ async fn ask_peer(
     let stream = match node.open_stream(peer_id(peer), STREAM).await {
         Ok(stream) => stream,
         // A node accepts no Raft streams until it has a group.
-        Err(OpenError::NotTaken { .. }) => {
-            return Err(match node.open_stream(peer_id(peer), transfer::STREAM).await {
-                Ok(_) => Finding::OlderRelease,
-                Err(OpenError::NotTaken { .. }) => Finding::NoCopy,
-                Err(_) => Finding::Down,
-            });
-        }
+        Err(OpenError::NotTaken { .. }) => return Err(Finding::NoCopy),
         Err(_) => return Err(Finding::Down),
     };
     let (mut writer, mut reader) = stream.into_frames(MAX_ANSWER_FRAME);

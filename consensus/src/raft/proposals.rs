@@ -2,8 +2,7 @@
 //!
 //! Queued commands are proposed together as one [`CommandBatch`], with a sequence number. Rules:
 //!
-//! 1. **Once and in order.** A leader appends a batch only in its [`Turn`]. A leader of an earlier
-//!    release doesn't check that, and gets one batch at a time.
+//! 1. **Once and in order.** A leader appends a batch only in its [`Turn`].
 //! 2. **Slow is not lost.** A batch is proposed again only to a new leader, after a snapshot, or
 //!    once it is known to be lost. Links deliver in order, so a read is answered after the leader
 //!    has got the batch, and a second read after the leader has sent it back. If the log still
@@ -77,7 +76,6 @@ pub(super) struct Proposals {
     inflight: VecDeque<Inflight>,
     /// The number of batches in flight that were sent to the current leader, and aren't lost.
     sent: usize,
-    leader_keeps_order: bool,
     pipeline: Pipeline,
     patience: Duration,
     probe: Option<Probe>,
@@ -103,7 +101,6 @@ impl Proposals {
             queued_bytes: 0,
             inflight: VecDeque::new(),
             sent: 0,
-            leader_keeps_order: false,
             pipeline: Pipeline::new(BURST),
             patience: MIN_PATIENCE,
             probe: None,
@@ -131,8 +128,7 @@ impl Proposals {
     }
 
     /// Has all batches in flight proposed again.
-    pub(super) fn on_new_leader(&mut self, keeps_order: bool) {
-        self.leader_keeps_order = keeps_order;
+    pub(super) fn on_new_leader(&mut self) {
         self.sent = 0;
         self.patience = MIN_PATIENCE;
         self.probe = None;
@@ -146,9 +142,6 @@ impl Proposals {
 
     /// Returns when the next batch is due. `time` is that of the last applied entry.
     pub(super) fn next_at(&self, time: u64) -> Option<Time> {
-        if self.sent > 0 && !self.leader_keeps_order {
-            return None;
-        }
         if self.sent < self.inflight.len() {
             return Some(Time::ZERO);
         }
@@ -288,7 +281,7 @@ impl Proposals {
                 Err(_) => self.abandon(),
             }
         }
-        self.on_new_leader(self.leader_keeps_order);
+        self.on_new_leader();
     }
 
     /// Gives up the batches in flight, which may or may not take effect.

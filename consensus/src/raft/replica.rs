@@ -91,7 +91,7 @@ pub(super) struct Replica {
     addressed: Option<(u64, ReplicaId)>,
     /// Whether the leader's messages have shown that this follower needs no snapshot.
     is_log_matched: bool,
-    /// The last message of each member, except those of earlier releases.
+    /// The last message of each member.
     heard: BTreeMap<ReplicaId, LastMessage>,
     /// A fetched snapshot that the protocol has yet to install or reject.
     fetched: Option<Head>,
@@ -140,7 +140,7 @@ impl Replica {
             raft.await_members();
         }
         let halt = storage.halt(slot, &group.secret)?;
-        // Earlier releases, which store no digest, followed any clock. An upgrade does so too.
+        // A state without a digest was written by any clock, so its time proves nothing.
         let trusted = (head.time > 0 && head.digest.is_some()).then_some(head.time);
         let mut clocks = Clocks::new(now, trusted);
         let reading = clocks.read(now, env::wall(), true, head.time);

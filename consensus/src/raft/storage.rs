@@ -92,7 +92,7 @@ pub(super) struct Head {
     pub(super) time: u64,
     /// The last applied entry, and the membership at that entry.
     pub(super) applied: Base,
-    /// The checksum of the state, which earlier releases neither write nor read.
+    /// The checksum of the state, if the stored head has one.
     pub(super) digest: Option<Digest>,
 }
 

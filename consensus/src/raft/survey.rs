@@ -114,7 +114,7 @@ pub(super) async fn mesh_nodes(node: &Node) -> Result<BTreeSet<PublicKey>, OpenE
 }
 
 /// Returns the other nodes of the mesh that report being in a group of this name, excluding
-/// superseded and halted ones. Nodes that are down or run an older release are not found.
+/// superseded and halted ones. Nodes that are down are not found.
 ///
 /// # Errors
 /// The node has stopped.

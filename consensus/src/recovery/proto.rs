@@ -126,7 +126,7 @@ impl RecoveryPlan {
             current.iter().map(|validator| validator.key).partition(|key| answer(key).is_some());
         keys.push(own.key);
         let validators = seat(if named.is_empty() { keys } else { named.to_vec() }, current)?;
-        // A validator that is linked and doesn't answer runs an earlier release.
+        // A validator that is linked may be voting, although its answer didn't arrive.
         let voters = (0..).zip(current.iter()).filter(|(index, validator)| {
             let votes = |copy: &Survivor| copy.is_voting && copy.lineage == own.lineage;
             answer(&validator.key).map_or(linked.contains(index), votes)

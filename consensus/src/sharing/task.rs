@@ -1,7 +1,6 @@
 //! The task that restores a mempool, and carries its frames.
 //!
-//! The streams are apart from the group's links, so that a full mempool delays no vote. A node of
-//! an earlier release accepts none, and counts as unreachable.
+//! The streams are apart from the group's links, so that a full mempool delays no vote.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 

@@ -208,7 +208,7 @@ impl Chain {
         };
         let mark = row(&group, RESTORING, &[]);
         if chain.has_missed_an_election()? {
-            tracing::warn!(%group, "an older release on this node missed a validator election");
+            tracing::warn!(%group, "this node has missed a validator election: fetching a snapshot");
             let mut batch = Batch::new();
             batch.put(&chain.rows, mark.clone(), &[]);
             store.commit(batch, Durability::Synced).wait()?;
@@ -450,8 +450,8 @@ impl Chain {
     }
 
     /// Whether this member entered an epoch with a different validator set than the quorum
-    /// committed to. This happens if the member ran an earlier release that could not decode the
-    /// request to change validators.
+    /// committed to. This happens if the member ran a program that could not decode the request to
+    /// change validators.
     fn has_missed_an_election(&self) -> Result<bool, OpenError> {
         let mut all = self.handovers(0)?.into_iter();
         Ok(all.any(|it| it.header.next != Some(it.next.hash())))

@@ -20,7 +20,6 @@ mod proofs;
 mod raft;
 mod readers;
 mod recovery;
-mod released;
 mod repaired;
 mod snapshots;
 mod trust;

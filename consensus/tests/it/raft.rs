@@ -328,7 +328,7 @@ async fn commands_that_only_the_journal_has_survive_a_crash_and_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn earlier_releases_can_read_the_store_only_after_a_clean_stop() {
+async fn the_journaled_format_is_marked_until_a_clean_stop() {
     let mut mesh = Mesh::new("raft-format", 1).await;
     form(&mesh, 1, options()).await[0].submit(&1).await.unwrap();
     let version = |store: &Store| store.keyspace("raft").unwrap().get(&[0]).unwrap().unwrap()[0];

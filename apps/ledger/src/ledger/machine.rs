@@ -98,11 +98,10 @@ impl<A: Application> StateMachine for Ledger<A> {
         }
     }
 
-    fn excludes_old_release(&self, state: &View<'_>) -> bool {
-        let next = Self::in_force(state, state.height() + 1);
-        // That release halts by itself at a governor's upgrade, but doesn't see a vote.
-        let has_voted = self.config.governor.is_none() && next.rules > 1;
-        self.awaits_mark(state) || next.began_strict || has_voted
+    fn wants_first_block_mark(&self, state: &View<'_>) -> bool {
+        let first = Self::in_force(state, 1);
+        let has_later_rules = self.config.governor.is_none() && first.rules > 1;
+        self.awaits_mark(state) || first.began_strict || has_later_rules
     }
 
     fn on_first_block_mark(&self, state: &mut State<'_>) {

@@ -19,7 +19,6 @@ mod names;
 mod notary;
 mod once;
 mod refusals;
-mod released;
 mod stake_changes;
 mod staking;
 mod strict;

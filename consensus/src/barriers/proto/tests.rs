@@ -125,12 +125,14 @@ fn a_validator_counts_and_answers_only_once_it_knows_its_votes() {
 }
 
 #[test]
-fn beside_an_older_release_a_block_passes_the_rounds_before_it() {
-    let mut member = Member::new(FOLLOWER, Reach::OlderQuorum);
-    assert_eq!(member.enter(), [ask(1), RequestBlock]);
+fn without_answers_a_block_passes_the_rounds_before_it() {
+    let mut member = Member::new(FOLLOWER, Reach::Quorum);
+    assert_eq!(member.enter(), [ask(1)]);
+    assert_eq!(member.wait(FALLBACK_DELAY), [RequestBlock]);
     assert_eq!(member.enter(), [ask(2)]);
     member.barriers.on_block(member.now, true);
-    assert_eq!(member.poll(), [RequestBlock, Done((), Current)]);
+    assert_eq!(member.poll(), [Done((), Current)]);
+    assert_eq!(member.wait(FALLBACK_DELAY), [RequestBlock]);
     member.barriers.on_block(member.now, false);
     assert_eq!(member.poll(), []);
     assert_eq!(member.wait(FALLBACK_DELAY), [RequestBlock]);
@@ -138,7 +140,7 @@ fn beside_an_older_release_a_block_passes_the_rounds_before_it() {
 
 #[test]
 fn only_the_start_of_an_outage_waits_and_a_late_answer_ends_it() {
-    for reach in [Reach::Nobody, Reach::Few, Reach::OlderQuorum, Reach::Quorum] {
+    for reach in [Reach::Nobody, Reach::Few, Reach::Quorum] {
         let mut member = Member::new(FOLLOWER, reach);
         member.enter();
         assert_eq!(member.barriers.poll_timeout(), Some(member.now + MAX_WAIT));

@@ -106,13 +106,8 @@ impl Admission {
         let agreeing = peers.heard(now).filter(|(_, peer)| {
             peer.report.epoch == own.epoch && peer.is_compared && peer.differs_at.is_none()
         });
-        // A peer of an older release sends its latest certificate on each new link.
-        let older = peers.older.iter().filter(|(_, epoch)| !is_behind && **epoch <= own.epoch);
-        let witnesses: Vec<PublicKey> = agreeing
-            .filter(|(_, peer)| peer.report.has_memory)
-            .map(|(key, _)| *key)
-            .chain(older.map(|(key, _)| *key))
-            .collect();
+        let witnesses: Vec<PublicKey> =
+            agreeing.filter(|(_, peer)| peer.report.has_memory).map(|(key, _)| *key).collect();
         let is_vouched_by = |set: &Validators| stake(set, &witnesses) > set.faulty();
         // A copy may be from the start of an epoch that its electors have not followed since.
         let electors = electors.filter(|_| self.origin != Origin::Copied);
@@ -126,7 +121,6 @@ impl Admission {
         let has_no_more = |key: &PublicKey| {
             let peer = peers.peers.get(key).filter(|peer| peer.is_heard(now));
             *key == peers.me
-                || peers.older.contains_key(key)
                 || peer.is_some_and(|peer| peer.is_compared && peer.differs_at.is_none())
         };
         let all_validators = peers.validators.iter().all(|validator| has_no_more(&validator.key));

@@ -116,8 +116,8 @@ pub struct Report {
     /// One of the validators that it hears from, in turn, with that one's run. Two processes with
     /// one key may share the links between them, so that no single peer hears both.
     pub sighting: Option<(PublicKey, Nonce)>,
-    /// The height after which it has blocks. Releases before 0.1.2 end their report before this.
-    pub begins_after: Option<u64>,
+    /// The height after which it has blocks.
+    pub begins_after: u64,
     /// Whether it says that it keeps all blocks, and fetches those that it lacks.
     pub is_archive: bool,
 }
@@ -136,7 +136,7 @@ impl Report {
             has_memory: false,
             activity: Activity::Following,
             sighting: None,
-            begins_after: None,
+            begins_after: 0,
             is_archive: false,
         }
     }
@@ -153,9 +153,7 @@ impl Report {
             None => writer.u8(0),
             Some((key, run)) => writer.u8(1).array(key.as_bytes()).array(run),
         };
-        if let Some(height) = self.begins_after {
-            writer.u64(height).u8(self.is_archive.into());
-        }
+        writer.u64(self.begins_after).u8(self.is_archive.into());
         writer.finish()
     }
 
@@ -166,7 +164,7 @@ impl Report {
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut reader = Reader::new(bytes);
         let unknown = Activity::Halted(Halt::Failure);
-        let mut report = Self {
+        Ok(Self {
             epoch: reader.u64()?,
             height: reader.u64()?,
             block: Hash::from_bytes(reader.array()?),
@@ -180,14 +178,9 @@ impl Report {
                 0 => None,
                 _ => Some((PublicKey::from_bytes(reader.array()?), reader.array()?)),
             },
-            begins_after: None,
-            is_archive: false,
-        };
-        if let (Ok(height), Ok(is_archive)) = (reader.u64(), reader.u8()) {
-            report.begins_after = Some(height);
-            report.is_archive = is_archive == 1;
-        }
-        Ok(report)
+            begins_after: reader.u64()?,
+            is_archive: reader.u8()? == 1,
+        })
     }
 }
 
@@ -205,7 +198,7 @@ mod tests {
             let mut bytes = report.encode();
             assert!(Report::decode(&bytes[..bytes.len() - 1]).is_err());
             assert_eq!(Report::decode(&bytes), Ok(report));
-            let report = Report { begins_after: Some(1), is_archive: true, ..report };
+            let report = Report { begins_after: 1, is_archive: true, ..report };
             bytes = report.encode();
             bytes.push(9);
             assert_eq!(Report::decode(&bytes), Ok(report));

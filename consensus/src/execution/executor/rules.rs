@@ -45,23 +45,9 @@ impl Execution {
         prepend(&own.encode(), &payload)
     }
 
-    /// Notes a message from a member of release 0.1.0. Returns whether to answer it.
-    pub(crate) fn meet_old_release(&mut self) -> bool {
-        let is_welcome = self.height == 0 || !self.excludes_old_release();
-        if !is_welcome && !self.has_met_old_release {
-            tracing::warn!("ignoring a member whose release is older than this group: upgrade it");
-        }
-        self.has_met_old_release = true;
-        is_welcome
-    }
-
-    fn excludes_old_release(&self) -> bool {
-        self.machine.excludes_old_release(&View::new(&self.rows, self.height))
-    }
-
     /// Whether this member proposes, and votes for, the mark in the block at `height`.
     pub(super) fn wants_mark(&self, height: u64) -> bool {
-        height == 1 && !self.has_met_old_release && self.excludes_old_release()
+        height == 1 && self.machine.wants_first_block_mark(&View::new(&self.rows, self.height))
     }
 
     /// Marks the payload of the block at `height`, if that is wanted.

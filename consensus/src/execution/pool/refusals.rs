@@ -8,7 +8,7 @@
 //! The sender withdraws once an honest member must have refused. That may be the sender itself, by
 //! checking the batch again.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use aether_core::{
     PublicKey,
@@ -24,8 +24,6 @@ use crate::{
 
 /// The maximum number of characters in a reason.
 const MAX_REASON: usize = 256;
-/// The maximum number of batches that are checked again at once.
-const MAX_RECHECKED: usize = 64;
 
 /// A validator's refusal of a batch: session (16 bytes), number (8), height (8), and the reason.
 #[derive(Debug)]
@@ -79,14 +77,6 @@ impl Pool {
         if stake > set.faulty() {
             self.withdraw(id, reason);
         }
-    }
-
-    /// Returns the oldest local batches that have waited for `least`.
-    pub(crate) fn overdue(&self, least: Duration) -> Vec<CommandBatchId> {
-        let is_overdue = |id: &CommandBatchId| {
-            self.entries.get(id).is_some_and(|entry| entry.since.elapsed() >= least)
-        };
-        self.replies.keys().copied().filter(is_overdue).take(MAX_RECHECKED).collect()
     }
 
     /// Withdraws a local batch if this member's own check now has a reason to refuse it.

@@ -64,8 +64,7 @@ fn a_stale_batch_is_refused_only_once_its_withdrawal_is_final() {
     let (reply, mut answer) = oneshot::channel();
     pool.submit(&[1], reply, 10, Order::Kept);
     pool.take_unsent();
-    assert!(pool.overdue(Duration::MAX).is_empty());
-    let id = pool.overdue(Duration::ZERO)[0];
+    let id = *pool.replies.keys().next().unwrap();
     for (reason, frames) in [(None, 0), (Some("stale"), 1), (Some("again"), 0)] {
         pool.recheck(id, |_| reason.map(str::to_owned));
         assert_eq!(pool.take_unsent().len(), frames);

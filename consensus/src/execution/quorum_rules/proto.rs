@@ -5,17 +5,14 @@
 //! for that block only if it has these rules itself. The statement of a final block thus has a
 //! quorum behind it, whatever was reported, and every member reads the same one at the same height.
 //! A lying leader can state too little, which the next honest leader corrects.
-//!
-//! Releases that lack this item don't vote for its block, and skip the item once the block is
-//! final.
 
 use aether_light::Validators;
 
 /// The first byte, which follows those of the other [items](crate::proto::item::Item).
 const KIND: u8 = 4;
 
-/// The item with which block 1 states that the group begins without members of release 0.1.0. It
-/// lets a state machine tell a new group from a stored one with the same genesis.
+/// An item of block 1 that lets a state machine tell a new group from a stored one with the same
+/// genesis, whose first block lacks it.
 pub const FIRST_BLOCK_MARK: &[u8] = &[KIND];
 
 /// The statement that a quorum can execute the rules up to a version. It is encoded as the byte 4

@@ -114,15 +114,7 @@ impl Peers {
 
     /// Whether this member and the linked validators have the stake of a quorum.
     pub(crate) fn has_quorum(&self, config: &Config) -> bool {
-        self.has_quorum_of(config, |_| true)
-    }
-
-    /// Like [`has_quorum`](Self::has_quorum), with only the linked validators that count.
-    pub(crate) fn has_quorum_of(&self, config: &Config, counts: impl Fn(Peer) -> bool) -> bool {
-        let is_there = |index| {
-            let peer = Peer::validator(index);
-            config.me == Some(index) || (self.is_linked(peer) && counts(peer))
-        };
+        let is_there = |index| config.me == Some(index) || self.is_linked(Peer::validator(index));
         let there = (0..).zip(config.validators.iter()).filter(|(index, _)| is_there(*index));
         there.map(|(_, validator)| validator.stake).sum::<u64>() >= config.validators.quorum()
     }
@@ -144,25 +136,6 @@ impl Peers {
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = PublicKey> {
         self.links.values().map(|(key, _)| *key)
-    }
-
-    pub(crate) fn on_greeting(&mut self, peer: Peer) {
-        if let Some((_, link)) = self.links.get_mut(&peer) {
-            link.has_greeted = true;
-        }
-    }
-
-    /// Whether a peer is linked, and has not greeted on that link.
-    pub(crate) fn lacks_greeting(&self, peer: Peer) -> bool {
-        self.links.get(&peer).is_some_and(|(_, link)| !link.has_greeted)
-    }
-
-    pub(crate) fn has_greeted(&self, peer: Peer) -> bool {
-        self.links.get(&peer).is_some_and(|(_, link)| link.has_greeted)
-    }
-
-    pub(crate) fn has_any_greeted(&self) -> bool {
-        self.links.values().any(|(_, link)| link.has_greeted)
     }
 
     /// Whether a link is so new that the peer's first frames may be on their way.

@@ -119,11 +119,9 @@ impl Driver {
     }
 
     fn reach(&self) -> Reach {
-        if self.peers.has_quorum_of(&self.config, |peer| !self.is_older(peer)) {
+        if self.peers.has_quorum(&self.config) {
             Reach::Quorum
-        } else if self.peers.has_quorum(&self.config) {
-            Reach::OlderQuorum
-        } else if self.config.me.is_none() && self.peers.has_any_greeted() {
+        } else if self.config.me.is_none() && self.peers.first().is_some() {
             Reach::Few
         } else {
             Reach::Nobody

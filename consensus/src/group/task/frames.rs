@@ -35,6 +35,8 @@ impl Driver {
                     self.ask_for_anchor(To::Peer(peer));
                     let pending = self.pool.resend_frames(Duration::ZERO);
                     self.send_commands(To::Peer(peer), pending);
+                    self.reads.barriers.ask_again();
+                    self.send_report(To::Peer(peer));
                 }
             }
             Event::Frame { peer, number, bytes, _permit } => {
@@ -58,11 +60,7 @@ impl Driver {
 
     fn on_frame(&mut self, from: Peer, bytes: &[u8]) {
         match bytes.split_first() {
-            _ if bytes == links::GREETING => {
-                self.peers.on_greeting(from);
-                self.reads.barriers.ask_again();
-                self.send_report(To::Peer(from));
-            }
+            _ if bytes == links::GREETING => {}
             Some((&links::REPORT, bytes)) => match Report::decode(bytes) {
                 Ok(report) => self.on_report(from, report),
                 Err(error) => self.penalize(from, &error.to_string()),
@@ -145,10 +143,6 @@ impl Driver {
 
     fn on_message(&mut self, from: Peer, mut message: Message) {
         let (height, is_chunk) = (self.simplex.tip().height, matches!(message, Message::Chunk(_)));
-        self.note_older_release(from, &message);
-        if self.peers.lacks_greeting(from) && !self.execution.meet_old_release() {
-            return;
-        }
         match message {
             // A recovery counts only as far as this member's own anchor has it.
             Message::Certificate(certificate) if certificate.is_unsigned() => return,

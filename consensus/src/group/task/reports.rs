@@ -44,7 +44,7 @@ impl Driver {
             has_memory,
             activity,
             sighting: self.comparison.sighting(self.clock.now(), self.reporting.count),
-            begins_after: Some(self.chain.base_height()),
+            begins_after: self.chain.base_height(),
             is_archive: self.options.archives,
             ..Report::new(epoch, tip.height, tip.hash, self.chain.root().hash())
         }

@@ -136,7 +136,6 @@ impl Driver {
             // The expired batch leaves a gap in the sequence numbers that would block this session.
             self.pool.start_session(random_nonce());
         }
-        self.withdraw_stale_commands();
         self.offer_commands();
         let overdue = self.sending.overdue(now(), &mut self.pool, &self.slow_frames);
         self.send_commands(To::Validators, overdue);

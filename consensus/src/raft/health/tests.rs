@@ -145,14 +145,6 @@ fn a_live_voter_may_be_removed_beside_a_dead_one_only_for_a_learner() {
 }
 
 #[test]
-fn members_of_an_older_release_are_judged_by_the_leader_or_not_at_all() {
-    assert_eq!(three().found(2, Finding::OlderRelease).health().spare(), 1);
-    let health = three().found(0, Finding::OlderRelease).health();
-    assert!(health.is_available() && health.members.iter().all(|member| member.state == Unknown));
-    assert!(stoppable(&health).is_empty());
-}
-
-#[test]
 fn the_best_copy_has_the_latest_term_before_the_longest_log() {
     let group = three().found(0, Finding::Down);
     assert_eq!(group.health().best_copy(&key(1)), Some(key(1)));

@@ -188,7 +188,7 @@ impl Host {
         mem::take(&mut self.deferred).into_iter().for_each(|it| it.fail(error));
     }
 
-    /// Stops all groups, and leaves everything in the engine, where earlier releases find it.
+    /// Stops all groups, and leaves everything in the engine, so that the journal is empty.
     pub(super) async fn finish(&mut self) -> Result<(), CommitError> {
         while let Some(slot) = self.replicas.keys().next().copied() {
             self.close(slot, SubmitError::Closed);

@@ -9,8 +9,6 @@
 //!
 //! A frame of the second stream has one large envelope and a number (8). Its placeholder is an
 //! envelope from incarnation 0 to that number. The receiver sends empty frames while bytes arrive.
-//!
-//! Earlier releases neither send nor read the byte 1 and the time, and get no second stream.
 
 use aether_core::{
     Time,
@@ -44,7 +42,7 @@ impl Envelope {
     }
 
     /// Returns the recipient of an append that has only the heads of an incarnation's own batches.
-    /// No incarnation has the highest bit set, so earlier releases ignore such an append.
+    /// No incarnation has the highest bit set.
     pub(in crate::raft) const fn abridged_to(incarnation: u64) -> u64 {
         incarnation | 1 << 63
     }
@@ -69,28 +67,23 @@ impl Envelope {
 /// A frame after the greeting.
 #[derive(Debug)]
 pub(in crate::raft) struct Frame {
-    pub(in crate::raft) mark: Option<Mark>,
+    pub(in crate::raft) mark: Mark,
     pub(in crate::raft) envelopes: Vec<Envelope>,
-    /// The sender's time, unless it runs an earlier release.
-    pub(in crate::raft) sent: Option<Time>,
+    /// The sender's time.
+    pub(in crate::raft) sent: Time,
     /// Whether a large message is still on its way after this frame.
     pub(in crate::raft) awaits_large: bool,
 }
 
 impl Frame {
-    /// Decodes as much of a frame as is valid.
-    pub(super) fn decode(bytes: &[u8]) -> Self {
+    /// Decodes a frame, up to the first envelope of a kind that this release doesn't know.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (bytes, sent) = bytes.split_last_chunk()?;
         let mut reader = Reader::new(bytes);
-        let mark = Mark::read(&mut reader).ok();
-        let mut envelopes = Vec::new();
-        loop {
-            let rest = reader.clone().rest();
-            let Ok(envelope) = Envelope::read(&mut reader) else {
-                let sent = rest.try_into().ok().map(u64::from_be_bytes).map(Time::from_micros);
-                return Self { mark, envelopes, sent, awaits_large: false };
-            };
-            envelopes.push(envelope);
-        }
+        let mark = Mark::read(&mut reader).ok()?;
+        let envelopes = std::iter::from_fn(|| Envelope::read(&mut reader).ok()).collect();
+        let sent = Time::from_micros(u64::from_be_bytes(*sent));
+        Some(Self { mark, envelopes, sent, awaits_large: false })
     }
 }
 
@@ -99,20 +92,18 @@ impl Frame {
 pub(in crate::raft) struct Greeting {
     pub(in crate::raft) nonce: u64,
     pub(in crate::raft) seen: Option<Mark>,
-    /// Whether this end accepts a second stream.
-    pub(super) takes_large: bool,
 }
 
 impl Greeting {
     pub(in crate::raft) const fn new(nonce: u64, seen: Option<Mark>) -> Self {
-        Self { nonce, seen, takes_large: true }
+        Self { nonce, seen }
     }
 
     pub(super) fn encode(&self) -> Bytes {
         let write = |writer: &mut Writer| {
             writer.u64(self.nonce);
             self.seen.iter().for_each(|mark| mark.write(writer));
-            writer.u8(self.takes_large.into());
+            writer.u8(1);
         };
         encode(write).into()
     }
@@ -122,7 +113,7 @@ impl Greeting {
         let nonce = reader.u64().ok()?;
         let has_mark = reader.clone().rest().len() >= size_of::<Mark>();
         let seen = if has_mark { Mark::read(&mut reader).ok() } else { None };
-        Some(Self { nonce, seen, takes_large: reader.u8().is_ok_and(|byte| byte == 1) })
+        (reader.u8().ok()? == 1).then_some(Self { nonce, seen })
     }
 
     pub(super) async fn receive(reader: &mut FrameReader) -> Option<Self> {
@@ -135,13 +126,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn greetings_pass_between_this_release_and_earlier_ones() {
+    fn a_greeting_round_trips_and_needs_its_last_byte() {
         for seen in [None, Some(Mark { run: 1, nonce: 2, synced: 1 })] {
             let bytes = Greeting::new(1, seen).encode();
-            assert_eq!(Mark::read(&mut Reader::new(&bytes[8..])).ok(), seen, "as they read it");
-            for (bytes, takes_large) in [(&bytes[..], true), (&bytes[..bytes.len() - 1], false)] {
-                assert_eq!(Greeting::decode(bytes), Some(Greeting { nonce: 1, seen, takes_large }));
-            }
+            assert_eq!(Greeting::decode(&bytes), Some(Greeting { nonce: 1, seen }));
+            assert_eq!(Greeting::decode(&bytes[..bytes.len() - 1]), None);
         }
     }
 }

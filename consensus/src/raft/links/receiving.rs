@@ -53,16 +53,14 @@ impl Receiving {
         let capacity = Arc::new(Semaphore::new(2 * MAX_FRAME));
         let mut backlog = Backlog::default();
         // What was held back goes with the latest mark and time, so that neither ever goes back.
-        let mut mark = None;
-        let mut sent = None;
+        let mut latest = None;
         let mut has_warned = false;
         loop {
             let (len, envelopes) = tokio::select! {
                 bytes = reader.next(), if !backlog.is_full() => {
                     let bytes = bytes.ok()??;
-                    let frame = Frame::decode(&bytes);
-                    mark = Some(frame.mark?);
-                    sent = frame.sent;
+                    let frame = Frame::decode(&bytes)?;
+                    latest = Some((frame.mark, frame.sent));
                     let due = frame.envelopes.into_iter().filter_map(|one| backlog.on_main(one));
                     (bytes.len(), due.collect())
                 }
@@ -81,6 +79,7 @@ impl Receiving {
             }
             let len = u32::try_from(len).ok()?;
             let _permit = Arc::clone(&capacity).acquire_many_owned(len).await.ok()?;
+            let (mark, sent) = latest?;
             let frame = Frame { mark, envelopes, sent, awaits_large: backlog.is_waiting() };
             self.events
                 .send(Event::Frame { peer: self.peer, greeting, frame, _permit })

@@ -73,7 +73,6 @@ impl Sending {
             mark.write(&mut frame);
             for (group, bytes) in envelopes {
                 if bytes.len() >= LARGE
-                    && greeting.takes_large
                     && let Ok(slot) = second.try_reserve()
                 {
                     number = number.wrapping_add(1);

@@ -4,7 +4,7 @@ use super::*;
 
 fn proposals() -> Proposals {
     let mut proposals = Proposals::new(PublicKey::from_bytes([1; 32]));
-    proposals.on_new_leader(true);
+    proposals.on_new_leader();
     proposals
 }
 
@@ -71,7 +71,7 @@ enum Sent {
 }
 
 /// Has a follower submit the commands 0 to 99 over links of any speed. With the probability
-/// `faults`, a batch is lost, the leader changes to any release, or its clock jumps. Returns the
+/// `faults`, a batch is lost, the leader changes, or its clock jumps. Returns the
 /// applied commands, and how many commands were sent.
 fn simulate(seed: u64, faults: f64) -> (Vec<u8>, usize) {
     let mut draw = Draw::new(seed);
@@ -102,7 +102,7 @@ fn simulate(seed: u64, faults: f64) -> (Vec<u8>, usize) {
             Some(Sent::Batch(_, data)) => {
                 let head = BatchHead::of(&data).unwrap();
                 let turn = head.turn(&leader.sessions, leader.time, leader.ids());
-                if turn == Turn::Due || !own.leader_keeps_order {
+                if turn == Turn::Due {
                     leader.unapplied.push_back((clock, data.clone()));
                     // A read that arrives in the same round is answered first.
                     if matches!(up.front(), Some(Sent::Read(_))) {
@@ -125,7 +125,7 @@ fn simulate(seed: u64, faults: f64) -> (Vec<u8>, usize) {
         }
         if draw.chance(faults / 4.0) {
             up.clear();
-            own.on_new_leader(draw.chance(0.7));
+            own.on_new_leader();
         }
         clock += if draw.chance(faults / 10.0) { 2 * LASTING } else { 1 };
     }

@@ -7,7 +7,7 @@
 //! A replica halts at once if a majority of the voters differs from it. Otherwise it waits for more
 //! answers, and then halts if more voters differ than agree. In a tie, the leader's side goes on.
 //!
-//! A state that an earlier release wrote has no sum, and starts one at its own index. The replica
+//! A state that was stored without a sum starts one at its own index. The replica
 //! then adopts the sum of any voter that started earlier, and is compared from there on.
 //!
 //! Replicas compare every second, or in turns on a node with more than 16 groups.

@@ -9,7 +9,7 @@ use aether_core::{
 
 use super::{comparison::Digest, halt::Halt};
 
-/// The end of a replica's status report. Earlier releases neither send nor read it.
+/// The end of a replica's status report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vitals {
     pub(crate) digest: Digest,

@@ -61,7 +61,7 @@ impl Replica {
     /// Compares this replica with a node's answer.
     pub(in crate::raft) fn compare(&mut self, now: Time, peer: PublicKey, finding: &Finding) {
         let report = finding.report().filter(|report| report.is_running);
-        let has_answered = report.is_some() || *finding == Finding::OlderRelease;
+        let has_answered = report.is_some();
         if has_answered && (self.raft.compares_with(&peer) || self.raft.is_only_voter()) {
             self.clocks.end_doubt();
         }

@@ -94,13 +94,11 @@ impl Replica {
 
     pub(in crate::raft) fn on_finding(&mut self, peer: PublicKey, finding: &Finding) {
         let has_leader = finding.report().is_some_and(|r| r.is_running && r.leader.is_some());
-        let is_older_member =
-            *finding == Finding::OlderRelease && self.known_nodes().contains(&peer);
         // Only the leader's answer counts, since only the leader is certain to know which groups
         // this group replaced.
         let is_leader =
             self.raft.leader().is_some_and(|id| id.node == peer || id == self.raft.id());
-        self.is_confirmed |= is_leader && (has_leader || is_older_member);
+        self.is_confirmed |= is_leader && has_leader;
         if !has_leader {
             self.found.remove(&peer);
         } else if self.found.insert(peer) && self.found.len() > MAX_CONTACTS {

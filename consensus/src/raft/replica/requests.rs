@@ -37,25 +37,18 @@ impl Replica {
         is_whole.then_some(message)
     }
 
-    /// Handles a message, which has the time at which it was `sent` unless it is from an earlier
-    /// release.
+    /// Handles a message that was `sent` at a time of the sender's clock.
     pub(in crate::raft) fn on_message(
         &mut self,
         now: Time,
         from: ReplicaId,
-        sent: Option<Time>,
+        sent: Time,
         message: Message,
     ) {
-        match sent {
-            Some(sent) => self.heard.insert(from, LastMessage::new(now, sent, self.raft.config())),
-            None => self.heard.remove(&from),
-        };
+        self.heard.insert(from, LastMessage::new(now, sent, self.raft.config()));
         if let Body::Propose { data } = &message.body {
             match self.turn_of(data) {
-                Turn::Due if sent.is_some() => self.echoes.on_forwarded(from, data),
-                Turn::Due => {}
-                // An earlier release may have given up on the batch before.
-                Turn::Early if sent.is_none() => {}
+                Turn::Due => self.echoes.on_forwarded(from, data),
                 Turn::Early | Turn::Past => return,
             }
         }
@@ -122,8 +115,7 @@ impl Replica {
         let current = Some((self.raft.term(), leader));
         let is_new = std::mem::replace(&mut self.addressed, current) != current;
         if is_new {
-            let keeps_order = leader == self.raft.id() || self.heard.contains_key(&leader);
-            self.proposals.on_new_leader(keeps_order);
+            self.proposals.on_new_leader();
         }
         let unapplied = batches_after(&self.raft, self.executor.head.applied.last.index);
         if let Some(probe) = self.proposals.look_for_loss(now, unapplied) {

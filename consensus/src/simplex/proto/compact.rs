@@ -142,8 +142,6 @@ impl Compact {
     }
 }
 
-pub use crate::earlier::simplex_compact::*;
-
 #[cfg(test)]
 mod tests {
     use aether_core::Signature;

@@ -207,8 +207,6 @@ pub enum ItemError {
     Torn(#[from] WireError),
 }
 
-pub use crate::earlier::simplex_item::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

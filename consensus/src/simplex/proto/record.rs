@@ -387,7 +387,5 @@ pub(crate) const fn kind(choice: &Choice) -> u8 {
     }
 }
 
-pub use crate::earlier::simplex_record::*;
-
 #[cfg(test)]
 mod tests;

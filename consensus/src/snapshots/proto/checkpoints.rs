@@ -238,8 +238,6 @@ impl Checkpoints {
 #[error("this member's state diverged from the quorum's: the state machine is not deterministic")]
 pub struct Diverged;
 
-pub use crate::earlier::snapshots_checkpoints::*;
-
 #[cfg(test)]
 mod tests {
     use aether_core::merkle;

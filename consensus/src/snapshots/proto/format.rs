@@ -202,8 +202,6 @@ fn invalid_data(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("invalid snapshot: {why}"))
 }
 
-pub use crate::earlier::snapshots_format::*;
-
 #[cfg(test)]
 mod tests {
     use aether_core::{Hash, SecretKey, merkle};

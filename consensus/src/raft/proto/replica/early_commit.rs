@@ -8,7 +8,7 @@
 //! So a command can be acknowledged before the leader knows that it is committed, and a read must
 //! include all entries that the leader has reported.
 //!
-//! Earlier releases ignore the report, so the leader still announces each commit.
+//! The leader still announces each commit.
 
 use super::{Output, Raft, State};
 use crate::raft::proto::{
