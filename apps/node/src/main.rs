@@ -1,4 +1,10 @@
-//! The `aether` program. Everything is in the library, so that tests can reach it.
+//! The `aether` program: runs a mesh node, and controls it from scripts, browsers and shells.
+//!
+//! `aether run` starts a node with an HTTP API on loopback. All other commands are clients of that
+//! API. This crate wires the program together. The features are in the crates beside it, which
+//! `docs/contributing/architecture.md` lists.
+
+mod program;
 
 use std::process::ExitCode;
 
@@ -10,5 +16,5 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
-    aether_node::cli::main()
+    program::main()
 }

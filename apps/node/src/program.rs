@@ -298,7 +298,7 @@ fn command_line() -> clap::Command {
 }
 
 /// Runs the program.
-pub fn main() -> ExitCode {
+pub(crate) fn main() -> ExitCode {
     match parse().and_then(|Cli { common, command }| dispatch(&common, command)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if exit::is_broken_pipe(&error) => ExitCode::SUCCESS,

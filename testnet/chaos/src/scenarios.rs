@@ -64,7 +64,7 @@ pub(crate) enum Scenario {
     /// One of three edges has a wrong clock or a full disk
     EdgeHosts,
     /// Five nodes are upgraded from --old under load, and lose nothing
-    Upgrade(upgrade::Options),
+    Upgrade,
 }
 
 impl Scenario {
@@ -78,7 +78,7 @@ impl Scenario {
             Self::Disks => "disks",
             Self::StoreDisks { .. } => "store-disks",
             Self::EdgeHosts => "edge-hosts",
-            Self::Upgrade(_) => "upgrade",
+            Self::Upgrade => "upgrade",
         }
     }
 
@@ -91,7 +91,7 @@ impl Scenario {
             | Self::Queue(options) => Vec::from_iter(options.clock_jumps.then_some(CLOCKS)),
             Self::Disks | Self::StoreDisks { .. } => vec![NAMESPACES, STRACE],
             Self::EdgeHosts => vec![NAMESPACES, CLOCKS],
-            Self::Kills(_) | Self::Upgrade(_) => Vec::new(),
+            Self::Kills(_) | Self::Upgrade => Vec::new(),
         }
     }
 
@@ -106,7 +106,7 @@ impl Scenario {
             Self::Disks => disks::run(&mut fleet),
             Self::StoreDisks { faults } => store_disks::run(&mut fleet, faults),
             Self::EdgeHosts => edge_hosts::run(&mut fleet),
-            Self::Upgrade(options) => upgrade::run(&mut fleet, options),
+            Self::Upgrade => upgrade::run(&mut fleet),
         };
         // A node that has crashed tells more than the errors of its clients.
         if let Err(error) = fleet.check().and(result) {

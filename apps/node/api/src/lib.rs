@@ -1,7 +1,7 @@
 //! The JSON types of the `aether` program's HTTP API, and its client.
 //!
-//! Programs use them through `aether-node`, whose paths are stable. They have a crate of their own
-//! because Rust requires all methods of [`Client`](client::Client) in one crate. For each feature,
+//! Only the program's own crates use them. They have a crate of their own because Rust requires all
+//! methods of [`Client`](client::Client) in one crate. For each feature,
 //! `NAME.rs` has its types and `NAME/client.rs` its methods.
 //!
 //! The program's other crates must build these types, which `#[non_exhaustive]` would forbid. So a

@@ -96,7 +96,7 @@ pub struct OverviewNode {
     /// Whether the fields below are from an answer that is more than ten seconds old, or from a
     /// node that is no longer live.
     pub stale: bool,
-    /// The program and version that the node advertises, such as `aether/0.1.0`.
+    /// The program and version that the node advertises, such as `aether/0.2.0`.
     pub version: Option<String>,
     /// Seconds from the node's start to its last answer.
     pub uptime_seconds: Option<f64>,

@@ -17,7 +17,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 pub(crate) use self::application::ChainApplication;
 use self::first::FirstChain;
-use crate::groups::{Forms, Groups};
+use crate::groups::Groups;
 
 type Api = server::Api<EvmFeature>;
 
@@ -33,10 +33,7 @@ impl EvmFeature {
         let mut listed = Vec::new();
         for (name, chain) in config::founded(start.settings)? {
             let kind = &application::CHAIN;
-            let latest = chain.encode();
-            let earlier = chain.with_rules(1).encode();
-            let forms = Forms { previous: latest.clone(), latest, earlier };
-            groups.found_joinable(&start.founding, kind, &name, forms, config::terms).await?;
+            groups.found(&start.founding, kind, &name, chain.encode(), config::terms).await?;
             listed.push(name);
         }
         let first = FirstChain::new(groups, listed);

@@ -12,10 +12,8 @@ mod error;
 mod founded;
 pub mod health;
 mod manager;
-pub mod marks;
 mod recoverable;
 mod registry;
-mod releases;
 pub mod routes;
 
 use std::sync::Arc;
@@ -35,10 +33,8 @@ pub(crate) use self::{
     application::{Application, BallotResult, ElectiveMember, Member},
     dev::DevFolder,
     entry::GroupEntry,
-    founded::Forms,
     recoverable::Recoverable,
     registry::RegistryApplication,
-    releases::{outdated_nodes, previous_nodes},
     routes::{archive::octets, found, items::with_deadline, submit_problem},
 };
 pub use self::{health::GROUP, manager::Groups, routes::group_problem};
@@ -57,8 +53,7 @@ impl GroupsFeature {
     ) -> anyhow::Result<Self> {
         let settings: config::Groups = start.settings.section()?;
         let options = Options { archives: settings.archive, ..Options::default() };
-        let data = start.settings.node.data.clone();
-        let groups = Groups::open(start.node, data, options, applications).await;
+        let groups = Groups::open(start.node, options, applications).await;
         let groups = groups.context("failed to open the groups")?;
         for name in &start.founding.settings.groups {
             let application = RegistryInit::default().encode();

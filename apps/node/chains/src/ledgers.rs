@@ -16,7 +16,7 @@ use aether_node_frame::{
 };
 
 pub(crate) use self::application::LedgerApplication;
-use crate::groups::{Forms, Groups};
+use crate::groups::Groups;
 
 type Api = server::Api<LedgersFeature>;
 
@@ -31,10 +31,8 @@ impl LedgersFeature {
         let config = GenesisConfig { accounts, ..GenesisConfig::default() };
         for name in &founding.settings.ledgers {
             let kind = &application::LEDGER;
-            let edition = |edition| Setup::from(config.clone()).edition(edition).encode();
-            let forms =
-                Forms { latest: edition(2), previous: edition(1), earlier: config.encode() };
-            groups.found_joinable(founding, kind, name, forms, terms).await?;
+            let application = Setup::from(config.clone()).edition(2).encode();
+            groups.found(founding, kind, name, application, terms).await?;
         }
         Ok(Self { groups: groups.clone() })
     }

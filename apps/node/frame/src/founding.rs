@@ -179,8 +179,10 @@ impl Founding {
 
     /// Answers and asks the other nodes from now on.
     pub async fn start(self: &Arc<Self>, listeners: &mut Listeners) -> anyhow::Result<()> {
-        let Some(secret) = self.settings.secret() else { return Ok(()) };
-        self.serve(&secret).await?;
+        if self.settings.secret().is_none() {
+            return Ok(());
+        }
+        self.serve().await?;
         let changed = self.check_first_secret().await?;
         let standing: Vec<_> = self.sample_notice().into_iter().chain(changed).collect();
         let unasked = Survey { settings: self.terms(), members: Vec::new(), guests: Vec::new() };

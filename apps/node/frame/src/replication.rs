@@ -307,7 +307,7 @@ pub const fn replica_state(state: MemberState) -> ReplicaState {
 }
 
 /// Whether the members of a store, map or broker can do without this node.
-pub fn can_spare_self(members: &[Replica]) -> bool {
+fn can_spare_self(members: &[Replica]) -> bool {
     // No members are listed if they couldn't be asked.
     members.iter().find(|member| member.is_self).map_or(!members.is_empty(), |own| own.may_stop)
 }

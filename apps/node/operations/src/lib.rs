@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `maintenance` | starting the mesh node; lost copies; `key`, `config`, `doctor`, `drain` and `repair` |
 //! | `backup` | saving and restoring a whole node |
-//! | `upgrade` | what earlier releases can do with the data folder |
+//! | `upgrade` | whether this release and the last one open the data folder |
 //! | `metrics` | the list of metrics, their last hour, and the port for monitoring |
 //! | `diagnostics` | the audit log, the log's level, and debug bundles |
 //! | `overview` | the whole mesh, gathered from its nodes |

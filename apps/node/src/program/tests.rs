@@ -1,9 +1,10 @@
 mod kinds;
+mod settings;
 mod values;
 
 use aether_node_frame::{
     server::{Listeners, Route, Shutdown},
-    settings::Sources,
+    settings::{Sources, keys},
 };
 
 use super::*;
@@ -23,7 +24,7 @@ fn every_flag_of_run_is_a_key() {
     let given = run.overrides();
     assert_eq!(given.len(), 16);
     for one in &given {
-        assert!(crate::config::KEYS.iter().any(|key| key.name == one.key), "{one:?}");
+        assert!(keys::all(SECTIONS).iter().any(|key| key.name == one.key), "{one:?}");
     }
     let seeds = given.iter().find(|one| one.origin == "--seed").unwrap();
     assert!(
@@ -47,10 +48,8 @@ fn flags_that_take_bytes_take_units() {
 
 #[test]
 fn the_last_release_is_said_to_know_as_many_settings_as_it_had() {
-    for (release, count) in upgrade::releases::RELEASES.iter().rev().zip([146, 145, 122, 72]) {
-        let known = crate::config::KEYS.iter().filter(|key| release.knows(key.name));
-        assert_eq!(known.count(), count, "add new settings to `lacks_settings`");
-    }
+    let known = keys::all(SECTIONS).into_iter().filter(|key| upgrade::last_release_knows(key.name));
+    assert_eq!(known.count(), 146, "add new settings to `NEW_SETTINGS`");
 }
 
 #[test]
@@ -62,8 +61,8 @@ fn the_settings_override_the_defaults_of_flags() {
         let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
         let Command::Cdn(sites::cli::Cdn::Run(serve)) = cli.command else { panic!("not run") };
         assert!(serve.node.overrides().is_empty(), "a flag of `run` has a default");
-        let loaded = crate::config::load(Some(file.path()), [], serve.flags().into_overrides());
-        let cdn = loaded.unwrap().settings.cdn;
+        let loaded = Sources::load(SECTIONS, Some(file.path()), [], serve.flags().into_overrides());
+        let cdn: sites::config::Cdn = loaded.unwrap().section().unwrap();
         [cdn.listen, cdn.redirect].map(|address| address.map(|address| address.port()))
     };
     let listen = "listen = '127.0.0.1:1'";

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aether_node::api::{MemberChange, Problem, TopicEvent};
+use aether_node_api::{node::MemberChange, problem::Problem, topics::TopicEvent};
 use futures::StreamExt as _;
 use reqwest::{Response, StatusCode, header};
 use serde_json::Value;

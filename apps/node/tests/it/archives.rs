@@ -12,7 +12,8 @@ fn run(node: &Node, arguments: &[&str]) -> std::process::Output {
 }
 
 async fn put(node: &Node, key: &str, value: Value) {
-    let batch = aether_node::api::MapBatch { put: [(key.into(), value)].into(), remove: vec![] };
+    let batch =
+        aether_node_api::spaces::MapBatch { put: [(key.into(), value)].into(), remove: vec![] };
     node.client.write_map("guests", "ages", &batch).await.expect("the space is open");
 }
 

@@ -20,15 +20,9 @@ async fn votes_change_a_chain_and_new_rules_close_the_way_back() {
     .await;
     let close = format!("evm vote shop --deadline 60s --senders listed --allow-sender {ACCOUNT}");
     assert!(failure(&run(&close), 1).contains("first vote for rules=2"));
-    let way_back = || done("upgrade check --to 585bb69");
-    assert!(way_back().contains("yes, to release"));
 
     assert_eq!(done("evm vote shop --deadline 60s --rules 2"), "passed\n");
     assert_eq!(done(&close), "passed\n");
     assert_eq!(done(&close), "already in force\n");
     assert!(done("evm show shop").contains(ACCOUNT));
-    until("the mark", || async { way_back().contains("chain shop has newer rules") }).await;
-    assert!(done("upgrade check --to 1820453").contains("yes, to release 1820453"));
-    done("evm leave shop --force");
-    assert!(way_back().contains("yes, to release"));
 }

@@ -10,7 +10,8 @@ use std::{
 
 use aether_core::SecretKey;
 use aether_ledger::Signers;
-use aether_node::{ApiFile, api::ReplicationState};
+use aether_node_api::{client::ApiFile, replication::ReplicationState};
+use aether_node_frame::settings::{Section as _, cluster::ClusterSettings};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -322,7 +323,7 @@ async fn a_changed_secret_keeps_keys_and_spaces_and_shuts_the_old_one_out() {
 
 #[tokio::test]
 async fn the_sample_secret_founds_nothing() {
-    let sample = aether_node::config::KEYS.iter().find(|key| key.name == "cluster.secret").unwrap();
+    let sample = ClusterSettings::KEYS.iter().find(|key| key.name == "cluster.secret").unwrap();
     let text = small(&["a"]).replace("'only for this very test'", sample.example);
     let node = start(None, "a", &text, None).await;
     until_doctor_says(&node, "nothing is founded with a sample secret").await;

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap, fs, io::Read as _, net::TcpListener, path::Path, process::Output,
 };
 
-use aether_node::api::{AuditKind, AuditLog};
+use aether_node_api::diagnostics::{AuditKind, AuditLog};
 use flate2::read::GzDecoder;
 use reqwest::Method;
 use serde_json::{Value, json};

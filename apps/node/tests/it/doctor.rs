@@ -2,7 +2,7 @@
 
 use std::{net::TcpListener, time::Duration};
 
-use aether_node::api::{Diagnosis, Finding};
+use aether_node_api::node::{Diagnosis, Finding};
 use serde_json::Value;
 
 use crate::support::{Node, aether, data, failure, http, output, soon, stdout};

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Output};
 
-use aether_node::api::{
+use aether_node_api::documents::{
     DocumentAction, DocumentChange, DocumentEvent, DocumentOrigin, DocumentSplice,
 };
 use futures::StreamExt as _;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use aether_consensus::{Condition, Options};
 use aether_mesh::Preset;
-use aether_node::{
-    GroupCall,
-    api::{GroupAgreed, GroupEntry, GroupEvent, GroupExpected, GroupMembers, GroupSwap, NewGroup},
+use aether_node_api::groups::{
+    GroupAgreed, GroupEntry, GroupEvent, GroupExpected, GroupMembers, GroupSwap, NewGroup,
+    client::GroupCall,
 };
 use aether_registry::{Command, Registry, query};
 use futures::StreamExt as _;

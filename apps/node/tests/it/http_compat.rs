@@ -4,7 +4,7 @@
 
 use std::io::Write as _;
 
-use aether_node::api::BlobUploaded;
+use aether_node_api::blobs::BlobUploaded;
 use flate2::{Compression, write::GzEncoder};
 use futures::future::join_all;
 use reqwest::{Method, RequestBuilder, Response, StatusCode, header};

@@ -3,7 +3,10 @@
 use std::fs;
 
 use aether_mesh::{Call, Failure, PeerId, Preset, Service};
-use aether_node::api::{SpaceAccess, SpaceRole, TopicEvent, TopicHop};
+use aether_node_api::{
+    spaces::{SpaceAccess, SpaceRole},
+    topics::{TopicEvent, TopicHop},
+};
 use futures::StreamExt as _;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};

@@ -12,9 +12,9 @@ use std::{path::Path, process::Stdio};
 
 use aether_core::SecretKey;
 use aether_ledger::{Address, Signers, tokens::Call};
-use aether_node::{
-    Client,
-    api::{LedgerAccount, LedgerPayment, LedgerStanding, LedgerTransaction},
+use aether_node_api::{
+    client::Client,
+    ledgers::{LedgerAccount, LedgerPayment, LedgerStanding, LedgerTransaction},
 };
 use futures::StreamExt as _;
 use serde_json::Value;

@@ -41,7 +41,6 @@ mod presence;
 mod private;
 mod queues;
 mod reference;
-mod released;
 mod repair;
 mod run;
 mod secrets;

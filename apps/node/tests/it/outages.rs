@@ -2,7 +2,7 @@
 
 use std::{fs, process::Output};
 
-use aether_node::api::{ReplicaState, Replication, ReplicationKind, ReplicationState};
+use aether_node_api::replication::{ReplicaState, Replication, ReplicationKind, ReplicationState};
 use aether_store::{Batch, Durability, Options, Store};
 use tempfile::TempDir;
 

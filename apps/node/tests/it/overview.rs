@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use aether_mesh::{PeerId, Preset};
-use aether_node::api::{OverviewAnswer as Answer, OverviewNode};
+use aether_node_api::overview::{OverviewAnswer as Answer, OverviewNode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -66,7 +66,7 @@ async fn an_open_mesh_shows_only_the_nodes_that_allow_it() {
     assert!(seen.name.starts_with("<b>twin</b> (…") && seen.memory_bytes.is_some(), "{seen:?}");
     let gathered = first.client.gather("/v1/status").await.unwrap();
     assert_eq!(gathered.len(), 2);
-    let has_own_status = |one: &aether_node::api::Gathered| {
+    let has_own_status = |one: &aether_node_api::overview::Gathered| {
         one.body.as_ref().is_some_and(|body| body.get().contains(&format!(":\"{}\"", one.peer)))
     };
     until("both answers", async || {

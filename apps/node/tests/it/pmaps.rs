@@ -1,9 +1,6 @@
 //! `aether pmap`, and the routes behind it.
 
-use aether_node::{
-    PmapCall,
-    api::{Level, PmapStatus},
-};
+use aether_node_api::pmaps::{Level, PmapStatus, client::PmapCall};
 use serde_json::{Value, json};
 
 use crate::support::{Node, failure, http, output, soon, stderr, stdout, until};

@@ -1,6 +1,6 @@
 //! `aether doc presence` and `aether doc copy`, and the routes behind them.
 
-use aether_node::api::{PresenceEvent, Present};
+use aether_node_api::documents::presence::{PresenceEvent, Present};
 use futures::StreamExt as _;
 use reqwest::Method;
 use serde_json::json;

@@ -5,7 +5,7 @@ mod workers;
 
 use std::process::Output;
 
-use aether_node::api::{TaskDemand, TaskState};
+use aether_node_api::queues::{TaskDemand, TaskState};
 
 use crate::support::{Node, Running, aether, failure, output, stderr, stdout, until};
 

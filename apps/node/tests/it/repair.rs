@@ -52,7 +52,7 @@ async fn what_a_disk_has_damaged_is_named_and_repaired_and_comes_from_another_no
     let seed = first.client.status().await.unwrap().addresses[0].to_string();
     for round in 0..20_u32 {
         let put = (0..100).map(|n| (format!("key {n}"), json!([round, "x".repeat(100)])));
-        let batch = aether_node::api::MapBatch { put: put.collect(), remove: vec![] };
+        let batch = aether_node_api::spaces::MapBatch { put: put.collect(), remove: vec![] };
         let node = if round % 2 == 0 { &first } else { &second };
         node.client.write_map("guests", "ages", &batch).await.unwrap();
     }
@@ -175,7 +175,7 @@ async fn entries_and_revocations_survive_earlier_damage_in_the_journal() {
         ok(&node, line);
     }
     let put = [("ada".to_owned(), json!(36))].into_iter().collect();
-    let batch = aether_node::api::MapBatch { put, remove: vec![] };
+    let batch = aether_node_api::spaces::MapBatch { put, remove: vec![] };
     node.client.write_map("guests", "ages", &batch).await.unwrap();
     let before = state(&node).await;
     node.program.signal("TERM");

@@ -6,7 +6,7 @@ use std::{
     process::Stdio,
 };
 
-use aether_node::{ApiFile, api::TopicEvent};
+use aether_node_api::{client::ApiFile, topics::TopicEvent};
 use futures::StreamExt as _;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use aether_crdt::Spaces;
 use aether_mesh::Preset;
-use aether_node::api::{MapBatch, MapEvent};
+use aether_node_api::spaces::{MapBatch, MapEvent};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 

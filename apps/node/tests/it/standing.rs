@@ -8,7 +8,7 @@ use aether_crdt::{
     proto::document::{content::ObjId, edit::Edit},
 };
 use aether_mesh::Preset;
-use aether_node::api::{DocumentEvent, SpaceEvent};
+use aether_node_api::{documents::DocumentEvent, spaces::SpaceEvent};
 use futures::{Stream, StreamExt as _};
 use reqwest::Method;
 use serde_json::{Value, json};

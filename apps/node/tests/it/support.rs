@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use aether_node::{ApiFile, Client};
+use aether_node_api::client::{ApiFile, Client};
 pub(crate) use aether_wait::{DEADLINE, soon, until};
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 use tempfile::TempDir;

@@ -2,9 +2,9 @@
 
 use std::{net::TcpListener, process::Output};
 
-use aether_node::{
-    Client,
-    api::{Overview, OverviewAnswer, OverviewEventKind, OverviewSeverity, OverviewState},
+use aether_node_api::{
+    client::Client,
+    overview::{Overview, OverviewAnswer, OverviewEventKind, OverviewSeverity, OverviewState},
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -7,10 +7,7 @@ use std::{
 };
 
 use aether_mesh::BlobId;
-use aether_node::{
-    ClientError,
-    api::{Item, TopicEvent},
-};
+use aether_node_api::{client::ClientError, services::Item, topics::TopicEvent};
 use futures::StreamExt as _;
 use reqwest::StatusCode;
 use tokio::task::JoinSet;

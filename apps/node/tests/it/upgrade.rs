@@ -25,7 +25,7 @@ fn write(home: &Path, name: &str, text: &str) {
     fs::write(path, text).expect("there is room");
 }
 
-/// If this fails after a change of format, update `operations/src/upgrade/releases.rs`.
+/// If this fails after a change of format, update `operations/src/upgrade.rs`.
 #[tokio::test]
 async fn the_check_knows_the_formats_of_a_running_node() {
     let node = Node::start("upgrade", &[]).await;
@@ -40,8 +40,7 @@ fn other_formats_are_told_apart_and_left_alone() {
     assert!(failure(&check(home), 1).contains("has no node's data"));
     assert!(!data(home).exists());
     write(home, "store/FORMAT", "aether store 1\n");
-    let old = report(home);
-    assert!(old["release"] == "7561603" && old["way_back"] == false, "{old}");
+    assert!(check(home).status.success());
     assert_eq!(fs::read(data(home).join("store/FORMAT")).unwrap(), b"aether store 1\n");
     for (text, why) in [("aether store 99\n", "store format 99"), ("?", "is corrupt")] {
         write(home, "store/FORMAT", text);
@@ -50,21 +49,18 @@ fn other_formats_are_told_apart_and_left_alone() {
 }
 
 #[test]
-fn what_each_release_lacks_is_named() {
+fn going_back_reaches_the_last_release_without_the_new_settings() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();
     write(home, "store/FORMAT", "aether store 2\n");
     fs::create_dir_all(home.join(".config/aether")).unwrap();
-    fs::write(home.join(".config/aether/config.toml"), "mesh = 'm'\njobs.slots = 2").unwrap();
+    fs::write(home.join(".config/aether/config.toml"), "mesh = 'm'\naccess.open = true").unwrap();
     let to =
         |name: &str| output(aether(home).args(["upgrade", "check", "-o", "json", "--to", name]));
-    let steps = parse(&to("a1b1ee6"))["steps"].to_string();
-    assert!(steps.contains("jobs.slots") && !steps.contains("mesh"), "{steps}");
-    write(home, "replicas.json", r#"[{"kind":"chain","name":"shop"}]"#);
-    let closed = parse(&to("a1b1ee6"));
-    assert!(closed["way_back"] == false && closed.to_string().contains("chain shop"), "{closed}");
     let last = report(home);
     assert!(last["release"] == "d76f7a59" && last["way_back"] == true, "{last}");
-    assert_eq!(last["steps"], serde_json::json!([]));
-    assert!(failure(&to("1.0"), 1).contains("585bb69"));
+    let steps = last["steps"].to_string();
+    assert!(steps.contains("access.open") && !steps.contains("mesh"), "{steps}");
+    assert_eq!([parse(&to("0.1.2")), parse(&to("d76f7a59"))], [last.clone(), last]);
+    assert!(failure(&to("1820453"), 1).contains("reaches only 0.1.2"));
 }

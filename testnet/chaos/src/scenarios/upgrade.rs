@@ -5,7 +5,6 @@
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use clap::Args;
 
 use super::{
     fleet::Fleet,
@@ -24,15 +23,6 @@ const CLIENT: usize = 9;
 const PAUSE: Duration = Duration::from_millis(500);
 const KINDS: [Kind; 4] = [Kind::Space, Kind::Ledger, Kind::Store, Kind::Queue];
 
-#[derive(Debug, Args)]
-pub(crate) struct Options {
-    /// The release of --old, as `aether upgrade check --to` takes it
-    release: String,
-    /// Pass even if no node can go back to that release
-    #[arg(long)]
-    allow_one_way: bool,
-}
-
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Space,
@@ -41,7 +31,7 @@ enum Kind {
     Queue,
 }
 
-pub(super) fn run(fleet: &mut Fleet, options: &Options) -> Result<()> {
+pub(super) fn run(fleet: &mut Fleet) -> Result<()> {
     let old = fleet.programs.old.clone().context("name the release's program with --old")?;
     let new = fleet.programs.current.clone();
     let client = Arc::new(make_client(fleet, &old)?);
@@ -67,15 +57,11 @@ pub(super) fn run(fleet: &mut Fleet, options: &Options) -> Result<()> {
     let restored = fleet.add(1, None)?[0];
     fleet[restored].must("backup verify node.backup")?;
 
-    if fleet[0].ask(&format!("upgrade check --to {}", options.release))?["way_back"] == true {
-        fleet[0].must("drain --timeout 60s")?;
-        fleet[0].program = old;
-        restart(fleet, 0, &writers)?;
-        note("node0 is back at the release");
-    } else {
-        ensure!(options.allow_one_way, "there must be a way back to the last release");
-        note("there is no way back");
-    }
+    ensure!(fleet[0].ask("upgrade check")?["way_back"] == true, "there is no way back");
+    fleet[0].must("drain --timeout 60s")?;
+    fleet[0].program = old;
+    restart(fleet, 0, &writers)?;
+    note("node0 is back at the release");
 
     await_writes(&writers)?;
     for (kind, writer) in KINDS.iter().zip(&writers) {

@@ -3,7 +3,7 @@
 //! The table under `# Source layout` in the crate's `lib.rs` defines the order: a module may import
 //! only from earlier rows. Importing a re-export from the crate root counts as a violation, since
 //! it hides which module the item comes from. Tests are exempt, and so is the module
-//! `earlier`, which serves earlier releases for all the others.
+//! `migrations`, which converts old data for all the others.
 
 use std::{fs, path::Path};
 
@@ -19,7 +19,6 @@ const CRATES: &[&str] = &[
     "apps/kv",
     "apps/ledger",
     "apps/ledger/client",
-    "apps/node",
     "apps/node/chains",
     "apps/node/frame",
     "apps/node/mesh",
@@ -63,7 +62,7 @@ fn violations(layers: &[&str], file: &Path, text: &str) -> Vec<String> {
     let module: Vec<&str> = module.iter().filter_map(|part| part.to_str()).collect();
     if module == ["lib"]
         || module == ["main"]
-        || module[0] == "earlier"
+        || module[0] == "migrations"
         || module.contains(&"tests")
     {
         return Vec::new();
@@ -78,7 +77,7 @@ fn violations(layers: &[&str], file: &Path, text: &str) -> Vec<String> {
     let paths = roots.iter().flat_map(|root| code.split(root.as_str()).skip(1));
     let upward = paths
         .flat_map(first_segments)
-        .filter(|name| *name != "earlier" && !layers[..=rank].contains(name));
+        .filter(|name| *name != "migrations" && !layers[..=rank].contains(name));
     upward.map(|name| format!("`{}` must not import `{name}`", module[0])).collect()
 }
 

@@ -36,7 +36,6 @@ impl Client {
     }
 
     /// Like [`publish_app`](Self::publish_app), but also withdraws the files of earlier releases.
-    /// A node of release 0.1.1 publishes without withdrawing them.
     pub async fn publish_app_dropping_previous(&self, app: &str) -> Result<AppTicket, ClientError> {
         let request =
             self.request(Method::POST, &["apps", app, "ticket"], &[("drop_previous", &true)])?;

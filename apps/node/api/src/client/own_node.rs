@@ -35,7 +35,7 @@ use crate::problem::Problem;
 #[doc(hidden)]
 pub const IDENTIFY: &str = "sec-aether-identify";
 
-/// The size limit of an answer. An earlier release ignores the header, and sends its whole status.
+/// The size limit of an answer. Release 0.1.2 ignores the header, and sends its whole status.
 const MAX_ANSWER: usize = 4 << 20;
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -99,7 +99,7 @@ impl OwnNode {
         match (serde_json::from_slice(body), serde_json::from_slice::<Problem>(body)) {
             (Ok(Identity { peer }), _) if Some(&*peer) == self.peer.as_deref() => Ok(()),
             (Ok(Identity { peer }), _) => Err(WrongListener::OtherNode(peer)),
-            // A node of an earlier release that wants tokens. It refuses those of other nodes.
+            // A node of 0.1.2 that wants tokens. It refuses those of other nodes.
             (_, Ok(_)) if status == StatusCode::UNAUTHORIZED => Ok(()),
             (_, Ok(problem)) if status.is_server_error() => Err(WrongListener::Busy(problem)),
             _ => Err(WrongListener::OtherProgram),

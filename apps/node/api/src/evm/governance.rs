@@ -69,9 +69,6 @@ pub struct ChainVote {
     /// Whether to take back the open vote for these decisions.
     #[serde(default)]
     pub withdraw: bool,
-    /// Whether to leave rules version 1 although nodes of the mesh run a release that has no other.
-    #[serde(default)]
-    pub force: bool,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),
@@ -80,7 +77,7 @@ pub struct ChainVote {
 impl ChainVote {
     /// Returns a vote for these decisions.
     pub const fn new(decisions: Vec<String>) -> Self {
-        Self { decisions, withdraw: false, force: false, _non_exhaustive: () }
+        Self { decisions, withdraw: false, _non_exhaustive: () }
     }
 }
 

@@ -27,7 +27,7 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Founds a ledger that nodes of release 0.1.0 can join, and whose refused calls are free.
+    /// Founds a ledger whose refused calls are free.
     pub async fn create_lenient_ledger(&self, new: &NewLedger) -> Result<Group, ClientError> {
         let mut url = self.path(["v1", "ledgers"])?;
         url.set_query(Some("lenient=true"));
@@ -174,18 +174,15 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Casts the node's vote for a version of the rules, on a ledger without a governor. Without
-    /// `force`, the node refuses while one of release 0.1.0 could be a member.
+    /// Casts the node's vote for a version of the rules, on a ledger without a governor.
     pub async fn vote_for_ledger_rules(
         &self,
         ledger: &str,
         version: u32,
-        force: bool,
         call: GroupCall,
     ) -> Result<LedgerRules, ClientError> {
         let mut url =
             self.path(["v1", "ledgers", ledger, "rules", &version.to_string(), "vote"])?;
-        url.query_pairs_mut().append_pair("force", &force.to_string());
         call.add_deadline(&mut url);
         self.json(with_timeout(self.http.post(url), call)).await
     }
@@ -336,8 +333,6 @@ impl Client {
         let mut url = self.path(["v1", "ledgers", ledger, "transactions"])?;
         call.add_deadline(&mut url);
         if once {
-            // Nodes of earlier releases can't deduplicate requests, and reject this parameter as
-            // unknown.
             url.query_pairs_mut().append_pair("once", "true");
         }
         let request = self.http.post(url).header("content-type", "application/octet-stream");

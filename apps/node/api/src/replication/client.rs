@@ -14,15 +14,13 @@ impl Client {
         self.json(self.request(Method::GET, &["replication"], &[])?.timeout(TIMEOUT)).await
     }
 
-    /// Like [`replication`](Self::replication), with typed conditions and concerns. A node of an
-    /// earlier release answers with 404.
+    /// Like [`replication`](Self::replication), with typed conditions and concerns.
     pub async fn replica_health(&self) -> Result<Vec<ReplicaHealth>, ClientError> {
         let request = self.request(Method::GET, &["replication", "health"], &[])?;
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Returns the blobs, spaces, partitioned maps and results of jobs that only this node keeps. A
-    /// node of an earlier release answers with 404.
+    /// Returns the blobs, spaces, partitioned maps and results of jobs that only this node keeps.
     pub async fn only_copies(&self) -> Result<Vec<OnlyCopy>, ClientError> {
         let request = self.request(Method::GET, &["replication", "copies"], &[])?;
         self.json(request.timeout(TIMEOUT)).await
@@ -35,8 +33,7 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Returns the health of one group, ledger or chain, by its id or name. A node of an earlier
-    /// release answers with 404.
+    /// Returns the health of one group, ledger or chain, by its id or name.
     pub async fn group_health(&self, group: &str) -> Result<ReplicaHealth, ClientError> {
         let request = self.request(Method::GET, &["groups", group, "health"], &[])?;
         self.json(request.timeout(TIMEOUT)).await

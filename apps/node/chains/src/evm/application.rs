@@ -14,7 +14,7 @@ use aether_node_frame::settings::{SettingsError, Sources};
 use futures::future::{BoxFuture, FutureExt as _};
 
 use super::config::EvmSettings;
-use crate::groups::{Application, ElectiveMember, GROUP, Member, marks::Needs};
+use crate::groups::{Application, ElectiveMember, GROUP, Member};
 
 pub(super) const CHAIN: Kind =
     Kind { id: ReplicationKind::Chain, command: "aether evm", path: "chains", ..GROUP };
@@ -75,12 +75,5 @@ impl ElectiveMember for ChainMember {
     fn lacks_initial_state(&self) -> bool {
         let chain = self.0.chain();
         chain.config().import.is_some() && chain.block_number().is_none()
-    }
-
-    fn rules_need(&self) -> Option<Needs> {
-        let chain = self.0.chain();
-        let config = chain.config();
-        let has_start = config.first_block > 0 || config.first_time > 0;
-        Some(Needs::of(config.rules >= 2 || chain.settings()?.rules >= 2, has_start))
     }
 }

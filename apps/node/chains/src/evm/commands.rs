@@ -78,9 +78,6 @@ async fn init(common: &Common, args: Init) -> anyhow::Result<()> {
         None => node.client.create_chain(&request).await,
     })?;
     output::note(&format!("the chain id is {chain_id}"));
-    if parameters.rules.is_none() {
-        votes::note_earlier_rules(&node, &group).await?;
-    }
     print_ticket(common, &node, &group).await
 }
 
@@ -115,16 +112,9 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
     let chain = node.explain(node.client.chain(&target.group).await)?;
     let health = groups::status::health(&node, &chain.id).await?;
-    // A node of an earlier release has only the shorter report.
-    let earlier = match health {
-        Some(_) => Vec::new(),
-        None => node.explain(node.client.replication().await)?,
-    };
-    let earlier =
-        earlier.iter().find(|one| one.kind.waits_for_founders() && one.name == chain.name);
     if common.output == Output::Json {
         let mut object = json!(chain);
-        object["health"] = health.map_or(json!(earlier), |health| json!(health));
+        object["health"] = json!(health);
         return Ok(output::json(&object)?);
     }
     let no_listener = "none: start the node with --evm 127.0.0.1:8545";
@@ -137,8 +127,7 @@ async fn show(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     ] {
         table.add_row([name, &value]);
     }
-    table.add_rows(health.iter().flat_map(groups::status::health_rows));
-    table.add_rows(earlier.map(|one| ["status".to_owned(), output::sanitize(&one.summary)]));
+    table.add_rows(groups::status::health_rows(&health));
     for (name, value) in [
         ("gas price", format_amount(U256::from(chain.gas_price))),
         ("block gas limit", chain.gas_limit.to_string()),

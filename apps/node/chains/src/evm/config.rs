@@ -164,7 +164,7 @@ pub(super) fn sum_balances(
 }
 
 /// Returns the settings of a cluster that would found a chain with this configuration. The version
-/// of the rules is none of them: a chain that an earlier release has founded stays the cluster's.
+/// of the rules is none of them: a chain that began with other rules stays the cluster's.
 pub(super) fn terms(application: &[u8]) -> Option<Terms> {
     let config = ChainConfig::decode(application).ok()?;
     let mut terms = Terms::from([("chain id".to_owned(), config.chain_id.to_string())]);

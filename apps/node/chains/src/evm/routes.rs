@@ -36,7 +36,7 @@ use super::{
     first::chains,
     listener::{find, rpc_of},
 };
-use crate::groups::{GroupEntry, ProofFile, Proved, found, outdated_nodes, with_deadline};
+use crate::groups::{GroupEntry, ProofFile, Proved, found, with_deadline};
 
 const TAG: Tag = Tag::of_resources("chains", "Groups that run Ethereum's virtual machine.");
 
@@ -78,11 +78,8 @@ async fn catch_up(rpc: &Rpc) -> Result<(), SubmitError> {
 ))]
 async fn create(
     State(api): State<Api>,
-    Json(mut new): Json<NewChain>,
+    Json(new): Json<NewChain>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
-    if new.decisions.is_empty() && !outdated_nodes(api.node()).await.is_empty() {
-        new.rules = new.rules.or(Some(1));
-    }
     found(&api.groups, &new.group, configure(&new, None)?.encode(), None).await
 }
 

@@ -16,8 +16,6 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use super::Recoverable;
 
-use super::marks::Needs;
-
 /// A state machine that a group can run.
 pub trait Application: Send + Sync {
     /// Returns the kind under which this application's groups appear in status reports.
@@ -74,9 +72,6 @@ pub trait Member: Any + Send + Sync {
     /// Returns the state of the validator election in `epoch`, which is the current epoch.
     fn election(&self, epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>>;
 
-    /// Returns the oldest release that has the group's rules, if this member can tell.
-    fn needs(&self) -> BoxFuture<'_, Option<Needs>>;
-
     /// Whether the group runs, but still waits for its initial state.
     fn is_importing(&self) -> bool {
         false
@@ -109,11 +104,6 @@ pub(crate) trait ElectiveMember: Any + Send + Sync {
     /// Answers [`Member::is_importing`].
     fn lacks_initial_state(&self) -> bool {
         false
-    }
-
-    /// Answers [`Member::needs`].
-    fn rules_need(&self) -> Option<Needs> {
-        None
     }
 }
 
@@ -156,10 +146,6 @@ impl<M: ElectiveMember> Member for M {
 
     fn election(&self, _epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
         self.group().election().boxed()
-    }
-
-    fn needs(&self) -> BoxFuture<'_, Option<Needs>> {
-        std::future::ready(self.rules_need()).boxed()
     }
 
     fn is_importing(&self) -> bool {

@@ -15,7 +15,7 @@ use aether_node_frame::terminal::{
 
 use super::cli::{ExpelArgs, Group, GroupArgs, JoinArgs, LeaveArgs};
 
-/// The length above which a ticket doesn't fit into the request that earlier releases take too.
+/// The length above which a ticket doesn't fit into the shorter of the two requests.
 const LONG_TICKET: usize = (16 << 10) - 32;
 
 pub(crate) async fn group(common: &Common, command: Group) -> anyhow::Result<()> {
@@ -41,7 +41,7 @@ pub(crate) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
         Group::Members(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
             let members = node.explain(node.client.group_members(&group).await)?;
-            members::show(common, &members, status::health(&node, &group).await?.as_ref())
+            members::show(common, &members, Some(&status::health(&node, &group).await?))
         }
         Group::Elect { asked: args, peer, stake, replace } => {
             let motion = GroupMotion { elect: Some(peer), stake, expel: replace };

@@ -13,22 +13,10 @@ use aether_node_api::{
 use aether_node_frame::founding::{Founding, Notice, Resource, Terms};
 use futures::future::{BoxFuture, FutureExt as _};
 
-use super::{
-    Groups, error::GroupsError, group_problem, outdated_nodes, previous_nodes, submit_problem,
-};
+use super::{Groups, error::GroupsError, group_problem, submit_problem};
 
 /// Returns the settings that the `application` field of a genesis stands for, if it is of the kind.
 type ReadTerms = fn(&[u8]) -> Option<Terms>;
-
-/// The `application` field of a genesis, in the latest form that each release reads. All forms
-/// have the same terms.
-pub(crate) struct Forms {
-    pub(crate) latest: Vec<u8>,
-    /// For release 0.1.1.
-    pub(crate) previous: Vec<u8>,
-    /// For the releases before that.
-    pub(crate) earlier: Vec<u8>,
-}
 
 struct Founded {
     groups: Groups,
@@ -36,9 +24,6 @@ struct Founded {
     kind: &'static Kind,
     /// The genesis that the settings describe, with the time 0.
     genesis: Genesis,
-    /// The same, as release 0.1.1 and the releases before it describe it.
-    previous: Genesis,
-    earlier: Genesis,
     read_terms: ReadTerms,
     /// Whether a recovery is accepted on another member's word.
     trusts_members: bool,
@@ -54,20 +39,6 @@ impl Groups {
         application: Vec<u8>,
         read_terms: ReadTerms,
     ) -> anyhow::Result<()> {
-        let earlier = application.clone();
-        let forms = Forms { previous: application.clone(), earlier, latest: application };
-        self.found_joinable(founding, kind, name, forms, read_terms).await
-    }
-
-    /// Like [`found`](Self::found), but in an earlier form if a node's release needs that.
-    pub(crate) async fn found_joinable(
-        &self,
-        founding: &Founding,
-        kind: &'static Kind,
-        name: &str,
-        Forms { latest: application, previous, earlier }: Forms,
-        read_terms: ReadTerms,
-    ) -> anyhow::Result<()> {
         let validators = founding.members().iter().map(|key| Validator { key: *key, stake: 1 });
         let validators = Validators::new(validators)?;
         let mesh = self.node().mesh();
@@ -77,38 +48,11 @@ impl Groups {
             groups: self.clone(),
             name: name.to_owned(),
             kind,
-            previous: Genesis { application: previous, ..genesis.clone() },
-            earlier: Genesis { application: earlier, ..genesis.clone() },
             genesis,
             read_terms,
             trusts_members: founding.has_named_members(),
         };
         founding.add(kind, name, founded).await
-    }
-}
-
-impl Founded {
-    /// Returns the latest genesis that all members can join.
-    async fn joinable(&self) -> Genesis {
-        let outdated = outdated_nodes(self.groups.node()).await;
-        let mut members = self.genesis.validators.iter().map(|one| identity::peer_id(&one.key));
-        let joinable = if members.any(|peer| outdated.contains(&peer)) {
-            &self.earlier
-        } else if !previous_nodes(self.groups.node()).await.is_empty() {
-            &self.previous
-        } else {
-            &self.genesis
-        };
-        if *joinable == self.genesis {
-            return self.genesis.clone();
-        }
-        let Self { kind, name, .. } = self;
-        tracing::warn!(
-            "a node runs an earlier release, so the {kind} {name} gets that release's rules; \
-             `{} status {name}` shows them",
-            kind.command
-        );
-        joinable.clone()
     }
 }
 
@@ -138,7 +82,7 @@ impl Resource for Founded {
         let (application, is_as_set) = match Ticket::decode(ticket).map(|ticket| ticket.target) {
             Ok(TicketTarget::Genesis(genesis)) => {
                 let genesis = Genesis { time: 0, ..genesis };
-                let is_as_set = [&self.genesis, &self.previous, &self.earlier].contains(&&genesis);
+                let is_as_set = genesis == self.genesis;
                 (genesis.application, is_as_set)
             }
             Ok(TicketTarget::Draft(draft)) => (draft.application, false),
@@ -153,11 +97,11 @@ impl Resource for Founded {
 
     fn found(&self) -> BoxFuture<'_, Result<(), Problem>> {
         async {
-            // A random moment of 1970 gives each founding its own id, in a form that all releases
-            // read. The clock would do too, but no block could be made while it is ahead.
+            // A random moment of 1970 gives each founding its own id. The clock would do too, but no
+            // block could be made while it is ahead.
             let [a, b, c, d, ..] = identity::generate().map_err(Problem::busy)?.to_bytes();
             let genesis =
-                Genesis { time: u32::from_be_bytes([a, b, c, d]).into(), ..self.joinable().await };
+                Genesis { time: u32::from_be_bytes([a, b, c, d]).into(), ..self.genesis.clone() };
             self.join(&Ticket::new(TicketTarget::Genesis(genesis), []).to_string()).await
         }
         .boxed()

@@ -5,7 +5,6 @@ mod restore;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -26,7 +25,6 @@ use super::{
     Application, GROUP,
     entry::{GroupEntry, State},
     error::GroupsError,
-    marks::{self, NEW_RULES, NEWER_RULES, Needs, RECOVERED},
 };
 
 /// The interval between rounds of background work.
@@ -42,7 +40,6 @@ pub struct Groups(Arc<Inner>);
 struct Inner {
     node: Node,
     /// The data folder.
-    data: PathBuf,
     options: Options,
     applications: Vec<Arc<dyn Application>>,
     memberships: Memberships,
@@ -61,14 +58,12 @@ impl Groups {
     /// A group that fails to open is listed with its error, and does not affect the others.
     pub(super) async fn open(
         node: &Node,
-        data: PathBuf,
         options: Options,
         applications: Vec<Arc<dyn Application>>,
     ) -> Result<Self, GroupsError> {
         let memberships = Memberships::open(node).await?;
         let groups = Self(Arc::new(Inner {
             node: node.clone(),
-            data,
             options,
             applications,
             memberships,
@@ -83,7 +78,7 @@ impl Groups {
     }
 
     /// Runs the background work of all groups until shutdown: opening those that start, restoring
-    /// initial state, marking new rules, and consenting to become a validator.
+    /// initial state, and consenting to become a validator.
     pub(super) async fn run(self, stopping: impl Future<Output = ()>) {
         let opening = async {
             let mut memberships = self.0.memberships.clone();
@@ -103,15 +98,8 @@ impl Groups {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let marking = async {
-            loop {
-                self.mark_rules().await;
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
         tokio::select! {
             () = opening => {}
-            () = marking => {}
             () = restoring => {}
             () = consenting => {}
             () = stopping => {}
@@ -199,9 +187,6 @@ impl Groups {
         if let Ok(member) = entry.member() {
             member.shutdown().await;
         }
-        for mark in [RECOVERED, NEW_RULES, NEWER_RULES] {
-            marks::set(&self.0.data, mark, entry.id(), None).await;
-        }
         self.unpin_unused().await;
         Ok(())
     }
@@ -272,24 +257,6 @@ impl Groups {
         self.0.applications.iter().find(|application| application.recognizes(bytes)).cloned()
     }
 
-    /// Marks the groups whose rules earlier releases lack.
-    async fn mark_rules(&self) {
-        for entry in self.list().await {
-            let Ok(member) = entry.member() else { continue };
-            let Some(needs) = member.needs().await else { continue };
-            let title = format!("{} {}", entry.kind().id.as_str(), entry.name());
-            // Under the lock, so that a group which is being left isn't marked again.
-            let states = self.states().await;
-            if states.contains_key(&entry.record.key()) {
-                for (mark, from) in [(NEW_RULES, Needs::NewRules), (NEWER_RULES, Needs::NewerRules)]
-                {
-                    let title = (needs >= from).then(|| title.clone());
-                    marks::set(&self.0.data, mark, entry.id(), title).await;
-                }
-            }
-        }
-    }
-
     /// Advances the validator elections of all open groups.
     async fn drive_elections(&self) {
         let entries = self.list().await;
@@ -358,14 +325,6 @@ impl Groups {
             Ok(member) => member,
             Err(why) => return State::Failed { kind, why },
         };
-        // A group is opened anew whenever it takes up a recovery, or gives one up.
-        if let Ok(ticket) = member.recovery().pinned_ticket(&node).await
-            && let Ok(id) = genesis.id()
-        {
-            let is_recovered = !ticket.checkpoint().recoveries().is_empty();
-            let title = is_recovered.then(|| format!("{} {}", kind.id.as_str(), genesis.name));
-            marks::set(&self.0.data, RECOVERED, *id.as_hash(), title).await;
-        }
         State::Open { application, member, node }
     }
 }

@@ -23,7 +23,7 @@ use aether_node_api::{
 };
 use futures::future::{BoxFuture, FutureExt as _};
 
-use crate::groups::{Application, BallotResult, GROUP, Member, Recoverable, marks::Needs};
+use crate::groups::{Application, BallotResult, GROUP, Member, Recoverable};
 
 pub(super) const LEDGER: Kind =
     Kind { id: ReplicationKind::Ledger, command: "aether ledger", path: "ledgers", ..GROUP };
@@ -125,13 +125,6 @@ impl Member for LedgerMember {
 
     fn election(&self, epoch: u64) -> BoxFuture<'_, Result<Election, SubmitError>> {
         self.group().query_local(move |ledger, view| ledger.election(view, epoch)).boxed()
-    }
-
-    fn needs(&self) -> BoxFuture<'_, Option<Needs>> {
-        let needs = self.group().query_local(|ledger, view| {
-            Needs::of(ledger.is_strict(view), ledger.is_second_edition(view))
-        });
-        needs.map(Result::ok).boxed()
     }
 
     fn recovery(&self) -> &dyn Recoverable {

@@ -115,12 +115,10 @@ pub struct Init {
     /// address or key name. Without one, the validators vote [default: nobody]
     #[arg(long, value_name = "WHO", value_parser = typed::trimmed::<String>)]
     pub(super) governor: Option<String>,
-    /// Let nodes of release 585bb69 or earlier join; refused calls are then free until version 3 of
-    /// the rules [default: if the mesh has such a node]
+    /// Make refused calls free until version 3 of the rules
     #[arg(long)]
     pub(super) lenient: bool,
-    /// 1 lets nodes of release 0.1.1 join; the ledger then reaches 2 with version 4 of the rules
-    /// [default: 2, or 1 if the mesh has such a node]
+    /// 1 reaches the second edition only with version 4 of the rules [default: 2]
     #[arg(long, value_name = "NUMBER", value_parser = typed::count::<u8>)]
     #[arg(conflicts_with = "lenient")]
     pub(super) edition: Option<u8>,
@@ -161,9 +159,6 @@ pub enum LedgerCommand {
         /// Version of the rules, which begins once a quorum has voted for it
         #[arg(long, value_name = "VERSION", value_parser = typed::number::<u32>)]
         rules: u32,
-        /// Vote even though the mesh has a node of release 585bb69 or earlier
-        #[arg(long)]
-        force: bool,
     },
     /// Leave a ledger; this node's copy stays on its disk
     Leave(LeaveArgs),

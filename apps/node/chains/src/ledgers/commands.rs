@@ -73,7 +73,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
         LedgerCommand::Init(args) => init(common, &wallet()?, args).await,
         LedgerCommand::Join(args) => groups::run(common, Group::Join(args)).await,
         LedgerCommand::Expel(args) => groups::run(common, Group::Expel(args)).await,
-        LedgerCommand::Vote { args, rules, force } => vote(common, &args, rules, force).await,
+        LedgerCommand::Vote { args, rules } => vote(common, &args, rules).await,
         LedgerCommand::Recovery(args) => groups::run(common, Group::Recovery(args)).await,
         LedgerCommand::Leave(args) => groups::run(common, Group::Leave(args)).await,
         LedgerCommand::List(remote) => lists::ledgers(common, &remote).await,
@@ -185,24 +185,15 @@ async fn note_if_lenient(node: &Connected, id: &str, new: &NewLedger) -> anyhow:
             Some(_) => format!("the governor runs `aether ledger call {name} '{call}'`"),
             None => format!("validators run `aether ledger vote {name} --rules 3`"),
         };
-        output::note(&format!(
-            "refused calls are free, so that nodes of release 585bb69 or earlier can join; once \
-             all nodes are upgraded, {how}"
-        ));
+        output::note(&format!("refused calls are free until {how}"));
     }
     Ok(())
 }
 
-async fn vote(
-    common: &Common,
-    args: &GroupCallArgs,
-    version: u32,
-    force: bool,
-) -> anyhow::Result<()> {
+async fn vote(common: &Common, args: &GroupCallArgs, version: u32) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.target.remote)?;
     let before = unchanged::look(node.client.ledger_rules(&args.target.group)).await;
-    let voted =
-        node.client.vote_for_ledger_rules(&args.target.group, version, force, args.call(false));
+    let voted = node.client.vote_for_ledger_rules(&args.target.group, version, args.call(false));
     let rules = node.explain(voted.await)?;
     unchanged::note_if(
         before.is_some_and(|old| old.version == version),
@@ -233,7 +224,7 @@ async fn collect(common: &Common, target: &GroupArgs, to: &str) -> anyhow::Resul
 
 async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
-    // Nodes of earlier releases don't report the rules, nor do those that are far behind.
+    // A node that is far behind doesn't report the rules.
     let rules = node.client.ledger_rules(&target.group).await.ok();
     let ledger = match rules {
         Some(_) => node.explain(node.client.ledger(&target.group).await)?,
@@ -267,7 +258,7 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     ] {
         table.add_row([name, &value]);
     }
-    table.add_rows(health.iter().flat_map(groups::status::health_rows));
+    table.add_rows(groups::status::health_rows(&health));
     Ok(output::line(&table.trim_fmt())?)
 }
 
@@ -290,9 +281,8 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         let led = blocks.iter().filter(|block| block.proposer == *peer).count();
         (peer, led, blocks.iter().filter(|block| block.missed.contains(peer)).count())
     });
-    // Nodes of earlier releases don't report the members.
-    let members = node.client.group_members(&target.group).await.ok();
-    let lost: Vec<&PeerId> = members.iter().flat_map(unlinked).collect();
+    let members = node.explain(node.client.group_members(&target.group).await)?;
+    let lost: Vec<&PeerId> = unlinked(&members).collect();
     if common.output == Output::Json {
         let turn = |(peer, led, missed): (&PeerId, usize, usize)| {
             let is_linked = !lost.contains(&peer);
@@ -302,10 +292,9 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         return Ok(turns.map(turn).try_for_each(|turn| output::json(&turn))?);
     }
     let health = groups::status::health(&node, &ledger.id).await?;
-    let own = members.iter().flat_map(|all| &all.members).find(|member| member.is_self);
-    let trouble = |peer: &PeerId| {
-        members::trouble(health.as_ref()?, peer, own.is_some_and(|own| own.peer == *peer))
-    };
+    let own = members.members.iter().find(|member| member.is_self);
+    let trouble =
+        |peer: &PeerId| members::trouble(&health, peer, own.is_some_and(|own| own.peer == *peer));
     let mut table = output::table(&["VALIDATOR", "UPTIME", "BLOCKS", "MISSED", "STATUS"]);
     for (peer, led, missed) in turns {
         let uptime = (100 * led).checked_div(led + missed).unwrap_or(100);
@@ -330,7 +319,7 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
              elect {ledger} NEW --replace LOST`"
         ));
     }
-    members.map_or(Ok(()), |members| members::motions(&members))
+    members::motions(&members)
 }
 
 /// Returns the validators that the queried node is not connected to.

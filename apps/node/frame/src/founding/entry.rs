@@ -39,7 +39,7 @@ pub(super) struct Round<'a> {
     pub(super) veto: Option<&'a str>,
 }
 
-/// What is stored besides the stage, in a row that earlier releases don't read.
+/// What is stored besides the stage, in a row of its own.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {

@@ -1,15 +1,14 @@
 //! The service by which the nodes of a cluster ask each other.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use aether_mesh::{Call, CallFailed, Closed, Failure, PeerId, Service, identity};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Founding, members,
     proto::{
-        Answer,
         survey::{Heard, Peer, Statement, Survey},
         terms::shorten,
     },
@@ -17,9 +16,6 @@ use super::{
 
 const SERVICE: &str = "aether-cluster";
 const STATEMENT: &str = "statement";
-/// The endpoints of earlier releases.
-const COPIES: &str = "copies";
-const MEMBERS: &str = "members";
 
 /// The code of the failure that answers a wrong proof.
 const OTHER_SECRET: u32 = 1;
@@ -40,21 +36,13 @@ struct Reply {
 }
 
 impl Founding {
-    pub(super) async fn serve(self: &Arc<Self>, secret: &[u8; 32]) -> anyhow::Result<()> {
+    pub(super) async fn serve(self: &Arc<Self>) -> anyhow::Result<()> {
         let founding = Arc::downgrade(self);
         let statement = move |call: Call<String>| {
             let founding = founding.upgrade();
             async move { founding.ok_or(Closed)?.reply(call.caller, &call.value).await }
         };
-        let whole = statement.clone();
-        let copies = move |call: Call<String>| {
-            let reply = whole(call);
-            async move { reply.await.map(|reply| reply.statement.answers) }
-        };
-        let list = members::list_hash(secret, &self.members).to_string();
-        let list = move |_: Call<()>| std::future::ready(Ok::<_, Failure>(list.clone()));
         let service = Service::new().endpoint(STATEMENT, statement);
-        let service = service.endpoint(COPIES, copies).endpoint(MEMBERS, list);
         self.node.serve(SERVICE, service).await?.detach();
         Ok(())
     }
@@ -118,58 +106,16 @@ impl Founding {
     /// `member` is the peer's entry in the list of members, if it has one.
     async fn ask(&self, peer: PeerId, member: Option<&String>) -> Peer {
         let mut name = member.cloned();
-        let heard = match self.call::<Reply>(peer, STATEMENT).await {
+        let call = self.node.client(SERVICE).call::<Reply>(STATEMENT, &self.own_proof());
+        let heard = match call.peer(&peer).deadline(DEADLINE).idempotent().await {
             Ok(reply) if self.is_proof_of(peer, &reply.proof) => {
                 name = name.or(reply.name.as_deref().map(shorten));
-                Ok(Heard::Statement(reply.statement))
+                Heard::Statement(reply.statement)
             }
-            Ok(_) => Ok(Heard::OtherSecret),
-            Err(CallFailed::Refused(_)) => self.ask_earlier_release(peer, member.is_some()).await,
-            Err(error) => Err(error),
+            Ok(_) => Heard::OtherSecret,
+            Err(CallFailed::Service(failure)) if failure.code == OTHER_SECRET => Heard::OtherSecret,
+            Err(_) => Heard::Silence,
         };
-        let heard = heard.unwrap_or_else(|error| match error {
-            CallFailed::Service(failure) if failure.code == OTHER_SECRET => Heard::OtherSecret,
-            _ => Heard::Silence,
-        });
         Peer { name: name.unwrap_or_else(|| peer.to_string()), heard }
-    }
-
-    /// Such a node sends no proof. So its tickets are taken only if it has a member's key, and that
-    /// key can't follow from a secret that has been replaced.
-    async fn ask_earlier_release(
-        &self,
-        peer: PeerId,
-        is_member: bool,
-    ) -> Result<Heard, CallFailed> {
-        let mut answers: BTreeMap<String, Answer> = self.call(peer, COPIES).await?;
-        if !is_member || self.settings.secret() != self.settings.first_secret() {
-            let copies = answers.values_mut().filter(|answer| **answer != Answer::Nothing);
-            copies.for_each(|answer| *answer = Answer::Unknown);
-        }
-        let list = self
-            .node
-            .client(SERVICE)
-            .call::<String>(MEMBERS, &())
-            .peer(&peer)
-            .deadline(DEADLINE)
-            .await?;
-        let own = self.settings.secret().map(|secret| members::list_hash(&secret, &self.members));
-        let mut settings = self.terms();
-        if own != list.parse().ok() {
-            settings.insert("cluster.members".to_owned(), "another list".to_owned());
-        }
-        Ok(Heard::Statement(Statement {
-            answers,
-            settings: Some(settings),
-            ..Statement::default()
-        }))
-    }
-
-    async fn call<R>(&self, peer: PeerId, endpoint: &str) -> Result<R, CallFailed>
-    where
-        R: DeserializeOwned + Send + 'static,
-    {
-        let call = self.node.client(SERVICE).call::<R>(endpoint, &self.own_proof());
-        call.peer(&peer).deadline(DEADLINE).idempotent().await
     }
 }

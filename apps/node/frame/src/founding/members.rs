@@ -10,19 +10,12 @@ pub use crate::settings::cluster::node_key;
 pub(super) use crate::settings::cluster::{given_key, public_key};
 use crate::settings::{Sources, cluster::ClusterSettings};
 
-const LIST: Domain = Domain::new("aether 2026-12 cluster members v1");
 const FINGERPRINT: Domain = Domain::new("aether 2026-12 cluster fingerprint v1");
 const PROOF: Domain = Domain::new("aether 2026-12 cluster caller v1");
 
 /// Proves that a caller knows the secret. Callers are authenticated, so no other node can use it.
 pub(super) fn proof(secret: &[u8; 32], caller: &PublicKey) -> Hash {
     PROOF.hasher().update(secret).update(caller.as_bytes()).finish()
-}
-
-/// Returns a hash of the members in order, which tells nothing to whoever lacks the secret.
-pub(super) fn list_hash(secret: &[u8; 32], members: &[PublicKey]) -> Hash {
-    let keys: Vec<u8> = members.iter().flat_map(|key| *key.as_bytes()).collect();
-    LIST.hasher().update(secret).update(&keys).finish()
 }
 
 /// Returns a few digits by which two secrets can be told apart in a message.

@@ -101,7 +101,7 @@ rows! {
         NO_LEADER = "check the connection from {node} to the leader";
         BEHIND = "wait for {node} to catch up before you stop another node";
         NO_COPY = "{node} has lost its data: run `$ join TICKET` on that node";
-        NO_REPORT = "upgrade all members: older releases don't report health";
+        NO_REPORT = "ask another member: this node can't reach the leader that {node} follows";
         LOST_MAJORITY = "start the nodes that are down; if their data is permanently lost, back \
             up this node's replica with `$ backup FILE`, then run `$ recover`";
         AWAITS_MEMBERS = "start all members, which may have later writes; if one is lost for \

@@ -24,28 +24,6 @@ pub fn all(schemas: &[Schema]) -> Vec<Key> {
     node::KEYS.iter().chain(schemas.iter().flat_map(|schema| schema.keys)).copied().collect()
 }
 
-/// Returns the length of [`all`], for use in constants.
-pub const fn count(schemas: &[Schema]) -> usize {
-    match schemas {
-        [] => node::KEYS.len(),
-        [first, rest @ ..] => first.keys.len() + count(rest),
-    }
-}
-
-/// Like [`all`], for use in constants. `N` must be the [`count`].
-pub const fn array<const N: usize>(mut schemas: &[Schema]) -> [Key; N] {
-    let mut all = [key("", "", ""); N];
-    let (first, mut rest) = all.split_at_mut(node::KEYS.len());
-    first.copy_from_slice(node::KEYS);
-    while let [schema, others @ ..] = schemas {
-        let (section, after) = rest.split_at_mut(schema.keys.len());
-        section.copy_from_slice(schema.keys);
-        rest = after;
-        schemas = others;
-    }
-    all
-}
-
 /// Returns a configuration file with every key documented and commented out.
 pub fn default_file(keys: &[Key]) -> String {
     let mut text = String::from(

@@ -97,8 +97,7 @@ impl Node {
     async fn fetch(client: &Client) -> Result<Self, ClientError> {
         let status = client.status().await?;
         let peers = client.peers().await?;
-        // Nodes of earlier releases don't record past members and revocations.
-        let roll = client.roll().await.unwrap_or_default();
+        let roll = client.roll().await?;
         Ok(Self { status, peers, roll })
     }
 

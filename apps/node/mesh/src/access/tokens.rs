@@ -160,7 +160,7 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     }
     unchanged::note_if(was_revoked, "the token was already revoked");
     let revoked = peer_id(&revoked).to_string();
-    // Only warn about an unknown id: the first release didn't record issued tokens.
+    // Only warn about an unknown id: the list may lack the folder's oldest tokens.
     let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();
     if Invite::parse(&what.0).is_err() && !issued.lines().any(|line| line.starts_with(&revoked)) {
         output::note(&format!(

@@ -46,8 +46,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
     let node = Connected::new(common, remote)?;
     let status = node.explain(node.client.status().await)?;
     let (health, replicated) = tokio::join!(node.client.health(), node.client.replication());
-    // A node of an earlier release has no such route.
-    let replicated = replicated.unwrap_or_default();
+    let replicated = node.explain(replicated)?;
     if common.output == Output::Json {
         return Ok(output::json(&StatusOutput { status, replication: replicated })?);
     }

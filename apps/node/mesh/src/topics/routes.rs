@@ -169,7 +169,7 @@ async fn publish(
 ) -> Result<Json<Published>, Problem> {
     let kind = BodyKind::from_headers(&headers)?;
     let topic = open(&api, &name, query.client_id.as_deref()).await?;
-    // Some subscribers of earlier releases can't skip a context, so the operator decides.
+    // A trace's context makes each message larger, so the operator decides.
     let topic = if traces::is_installed() { topic.traced() } else { topic };
     let mut shutdown = api.shutdown();
     wait(&topic, &query, &mut shutdown).await?;

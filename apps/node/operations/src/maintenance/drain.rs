@@ -9,15 +9,14 @@ use aether_node_api::{
     client::ClientError,
     groups::{Group, GroupMembers},
     replication::{
-        OnlyCopy, ReplicaCondition, ReplicaHealth, Replication, ReplicationKind, ReplicationState,
+        OnlyCopy, ReplicaHealth, ReplicationKind, ReplicationState,
         kind::{Cluster, Kind, Membership},
     },
 };
 use aether_node_frame::{
-    replication::{can_spare_self, readers},
+    replication::readers,
     terminal::{Common, Connected, Output, TimedOut, output, unchanged, until_stopped},
 };
-use futures::future::try_join_all;
 
 use super::cli::Drain;
 
@@ -118,9 +117,11 @@ impl Draining<'_> {
 
     async fn only_copies(&self) -> anyhow::Result<Vec<OnlyCopy>> {
         let client = &self.node.client;
-        match if self.leaves { client.hand_over().await } else { client.only_copies().await } {
+        let only = if self.leaves { client.hand_over().await } else { client.only_copies().await };
+        match only {
+            // Release 0.1.2 lacks the route.
             Err(ClientError::Refused(problem)) if problem.status == 404 => {
-                let what = "blobs, spaces or results, for all that its earlier release can tell";
+                let what = "blobs, spaces or results, for all that release 0.1.2 can tell";
                 Ok(vec![OnlyCopy::new(what, "upgrade the node first")])
             }
             only => self.node.explain(only),
@@ -128,58 +129,12 @@ impl Draining<'_> {
     }
 
     async fn of_sites(&self) -> anyhow::Result<Vec<String>> {
-        let sites = match self.node.client.sites().await {
-            // An earlier release doesn't say.
-            Err(ClientError::Refused(problem)) if problem.status == 404 => Vec::new(),
-            sites => self.node.explain(sites)?,
-        };
+        let sites = self.node.explain(self.node.client.sites().await)?;
         Ok(sites.into_iter().flat_map(|site| site.waits_for).collect())
     }
 
     async fn reports(&self) -> anyhow::Result<Vec<ReplicaHealth>> {
-        match self.node.client.replica_health().await {
-            Err(ClientError::Refused(problem)) if problem.status == 404 => {}
-            reports => return self.node.explain(reports),
-        }
-        let earlier = match self.node.client.replication().await {
-            Err(ClientError::Refused(problem)) if problem.status == 404 => anyhow::bail!(
-                "the node runs a release that can't tell whether it may stop: check with `aether \
-                 kv status` and `aether queue status` that all members are up"
-            ),
-            reports => self.node.explain(reports)?,
-        };
-        try_join_all(earlier.into_iter().map(|report| self.complete(report))).await
-    }
-
-    /// Completes the report of an earlier release, which knows other validators only by its links.
-    async fn complete(&self, report: Replication) -> anyhow::Result<ReplicaHealth> {
-        let Replication { kind, name, state, summary, advice, members, .. } = report;
-        let may_stop = if state == ReplicationState::Stopped {
-            true
-        } else if kind.waits_for_founders() {
-            let seats = self.seats(kind, &name).await?;
-            seats.iter().all(|seat| state != ReplicationState::Unavailable && links_quorum(seat))
-        } else {
-            can_spare_self(&members)
-        };
-        Ok(ReplicaHealth {
-            kind,
-            name,
-            id: None,
-            condition: ReplicaCondition::Unknown,
-            state,
-            summary,
-            advice,
-            concerns: Vec::new(),
-            spare: report.spare,
-            has_joined: report.has_joined,
-            may_stop,
-            missing_blocks: 0,
-            is_fetching_blocks: false,
-            has_last_copy: false,
-            members,
-            _non_exhaustive: (),
-        })
+        self.node.explain(self.node.client.replica_health().await)
     }
 
     /// Asks to leave, and returns why the node is still a member, if it is. The other members
@@ -245,10 +200,4 @@ impl Draining<'_> {
         }
         Ok(())
     }
-}
-
-/// Whether the other validators that a node is connected to have a quorum.
-fn links_quorum(seat: &GroupMembers) -> bool {
-    let others = seat.members.iter().filter(|member| member.is_linked && !member.is_self);
-    others.map(|member| member.stake).sum::<u64>() >= seat.quorum
 }

@@ -12,7 +12,6 @@ pub(super) const FILE: &str = "replicas.json";
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns what the node stored when it last ran, or `None` if the file is missing or unreadable.
-/// Earlier releases didn't write it.
 pub(crate) fn read(data: &Path) -> Option<Vec<Stored>> {
     serde_json::from_slice(&fs::read(data.join(FILE)).ok()?).ok()
 }

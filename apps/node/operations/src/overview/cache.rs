@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// A node that is starting lacks the protocol too, until its features are open.
 const STARTING: Duration = Duration::from_secs(4);
-/// The same for a node that has answered before, and so is unlikely to be of an older release.
+/// The same for a node that has answered before, and so is unlikely to be another program.
 const RESTARTING: Duration = Duration::from_secs(60);
 /// How long an answer that nobody asks for is kept.
 pub(super) const KEPT: Duration = Duration::from_secs(60);

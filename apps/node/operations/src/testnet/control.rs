@@ -46,9 +46,7 @@ pub(super) enum Request {
 
 pub(super) type Reply = Result<Vec<NodeState>, String>;
 
-/// A supervisor of an earlier release, which may still run, sends fewer fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub(super) struct NodeState {
     pub(super) node: u8,
     pub(super) process: Process,

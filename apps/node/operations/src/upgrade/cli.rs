@@ -10,7 +10,7 @@ pub enum Upgrade {
     /// node may be running. Exits with 1 if the formats are unknown, and with 2 if the settings
     /// are invalid.
     Check {
-        /// The release to go back to [default: the last one with the folder's formats]
+        /// The release to go back to, which can only be the last one [default: 0.1.2]
         #[arg(long, value_name = "RELEASE")]
         to: Option<String>,
     },

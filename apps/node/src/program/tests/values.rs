@@ -9,14 +9,14 @@ use std::{
 };
 
 use aether_mesh::{Multiaddr, PeerId, access::Role};
-use aether_node_frame::{settings::Sources, terminal::Secret};
+use aether_node_frame::{
+    settings::{Sources, keys},
+    terminal::Secret,
+};
 use clap::{Arg, ArgMatches, Command};
 
 use super::kinds;
-use crate::{
-    config::KEYS,
-    program::{SECTIONS, command_line, secrets::is_secret},
-};
+use crate::program::{SECTIONS, command_line, secrets::is_secret};
 
 /// Returns a command and all below it, each with the words that lead to it.
 fn walk<'a>(command: &'a Command, path: &[&'a str]) -> Vec<(Vec<&'a str>, &'a Command)> {
@@ -83,7 +83,7 @@ fn every_argument_takes_the_spellings_of_its_kind() {
             let names: Vec<_> = (0..=path.len()).rev().map(within).collect();
             // The flags of `run` name their setting, whose parser reads them.
             let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-            if !KEYS.iter().any(|key| help.contains(&format!("({})", key.name))) {
+            if !keys::all(SECTIONS).iter().any(|key| help.contains(&format!("({})", key.name))) {
                 faults.extend(
                     check_argument(arg, &names).err().map(|why| format!("{}: {why}", names[0])),
                 );
@@ -151,7 +151,7 @@ fn check_setting(key: &str, kind: &str, zero: Option<&str>) -> Result<(), String
 #[test]
 fn every_setting_takes_the_spellings_of_its_kind() {
     let mut faults = Vec::new();
-    for key in KEYS {
+    for key in keys::all(SECTIONS) {
         let switch = key.example.parse::<bool>().ok().map(|_| ("switch", None));
         let checked = match switch.or_else(|| kinds::listed(&[key.name.to_owned()])) {
             Some((kind, zero)) => check_setting(key.name, kind, zero),

@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use aether_node::api::Access;
+use aether_node_api::node::Access;
 use tempfile::TempDir;
 
 use super::{aether, data, failure, output, stderr, stdout, until};

@@ -8,7 +8,7 @@ mod wire;
 use std::{cell::Cell, fs, time::Duration};
 
 use aether_mesh::{Call, Failure, Preset, Service};
-use aether_node::{ApiFile, Client};
+use aether_node_api::client::{ApiFile, Client};
 use aether_queue::{
     Broker, Error, nats,
     tasks::{TaskSpec, Tasks},

@@ -5,7 +5,9 @@
 
 use std::fs;
 
-use aether_node::api::{GroupMembers, LedgerPayment, ReplicationState};
+use aether_node_api::{
+    groups::GroupMembers, ledgers::LedgerPayment, replication::ReplicationState,
+};
 use serde_json::Value;
 
 use super::{done, run};

@@ -19,7 +19,7 @@ use std::{
 
 use aether_core::{Domain, SecretKey};
 use aether_ledger::{Address, KdfParams, KeyFile, Signers};
-use aether_node::api::LedgerPayment;
+use aether_node_api::ledgers::LedgerPayment;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},

@@ -26,11 +26,7 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
     until("the link to end", || async { status().await.linked.is_empty() }).await;
     let silent = failure(&run(&two, &["recover", "coins", "--validator", &lost]), 1);
     assert!(silent.contains("doesn't answer"), "{silent}");
-    let way_back = || stdout(&output(&mut two.aether(&["upgrade", "check", "--to", "585bb69"])));
-    assert!(way_back().contains("yes, to release 585bb69"));
     let new = done(&two, &["recover", "coins"]);
-    let closed = way_back();
-    assert!(closed.contains("no, to") && closed.contains("ledger coins was recovered"), "{closed}");
     done(&two, &["prove", "coins", "main", "after.proof", "--deadline", "60s"]);
     for proof in ["before.proof", "after.proof"] {
         assert!(done(&two, &["verify", proof, "--ticket", &new]).contains("60 coins"));
@@ -61,5 +57,4 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
     assert!(verified.contains(&format!("group {id}: block ")), "{verified}");
 
     assert!(output(&mut two.aether(&["group", "leave", "coins", "--force"])).status.success());
-    assert!(way_back().contains("yes, to release 585bb69"));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aether_consensus::GroupId;
 use aether_core::SecretKey;
 use aether_ledger::{Signers, Transaction, tokens::Call};
-use aether_node::api::LedgerStanding;
+use aether_node_api::ledgers::LedgerStanding;
 use serde_json::Value;
 
 use super::{done, run};

@@ -11,7 +11,7 @@ use aether_mesh::{
     access::{Role, wall_now},
     identity,
 };
-use aether_node::{ApiFile, Client, ClientError, ClientOptions};
+use aether_node_api::client::{ApiFile, Client, ClientError, ClientOptions};
 use aether_node_frame::server::tokens;
 use tokio::net::TcpListener;
 

@@ -46,7 +46,7 @@ async fn a_worker_under_nohup_outlives_a_hangup() {
         producer.send("put 0 0 60 1\r\nx\r\n").await;
         assert!(producer.hears("INSERTED").await);
         let task = node.client.task(task, Duration::from_secs(25)).await.unwrap();
-        assert_eq!(task.state, aether_node::api::TaskState::Completed);
+        assert_eq!(task.state, aether_node_api::queues::TaskState::Completed);
     }
 }
 

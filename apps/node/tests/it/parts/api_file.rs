@@ -3,7 +3,7 @@
 #[cfg(unix)]
 use std::os::unix::fs::MetadataExt as _;
 
-use aether_node::ApiFile;
+use aether_node_api::client::ApiFile;
 
 fn file() -> ApiFile {
     let api = "http://a".into();

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use aether_node::api::{Task, TaskState};
+use aether_node_api::queues::{Task, TaskState};
 use tempfile::TempDir;
 
 use super::{ok, queue};

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use aether_node::{ApiFile, Client, ClientError, ClientOptions};
+use aether_node_api::client::{ApiFile, Client, ClientError, ClientOptions};
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, KeyPair};
 use tempfile::TempDir;
 

@@ -2,7 +2,10 @@
 
 use std::{fs, process::Stdio};
 
-use aether_node::{ApiFile, Client, ClientError, ClientOptions, api::Problem};
+use aether_node_api::{
+    client::{ApiFile, Client, ClientError, ClientOptions},
+    problem::Problem,
+};
 use reqwest::{Method, Response, header};
 use serde_json::Value;
 

@@ -258,19 +258,13 @@ async fn publish(
         true => client.publish_app_dropping_previous(&app.name).await?.ticket,
         false => client.publish_app(&app.name).await?.ticket,
     };
-    ensure!(
-        !drops_previous || Ticket::open(&ticket).is_ok_and(|new| new.withdrawn_before.is_some()),
-        "published, but the node runs an earlier release, which can't drop the previous files: \
-         upgrade it, and publish again"
-    );
     note_spaces_without_invite(&ticket);
-    // An older node has no links.
-    let link = client.app_link(&app.name).await.map(|found| found.link);
+    let link = client.app_link(&app.name).await?.link;
     if format == Output::Json {
-        let all = json!({ "name": app.name, "url": app.url, "ticket": ticket, "link": link.ok() });
+        let all = json!({ "name": app.name, "url": app.url, "ticket": ticket, "link": link });
         return Ok(output::json(&all)?);
     }
-    let (kind, text) = if as_link { ("link", link?) } else { ("ticket", ticket) };
+    let (kind, text) = if as_link { ("link", link) } else { ("ticket", ticket) };
     output::note(&format!(
         "served at {}; others run `aether app open {}`",
         app.url,

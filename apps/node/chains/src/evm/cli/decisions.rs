@@ -98,9 +98,6 @@ pub struct Vote {
     /// Take back this node's open vote for these changes
     #[arg(long)]
     pub(crate) withdraw: bool,
-    /// Vote to leave rules version 1 although nodes of the mesh run a release that has no other
-    #[arg(long, requires = "rules")]
-    pub(crate) force: bool,
 }
 
 impl Vote {

@@ -1,11 +1,7 @@
 //! `aether evm vote`, and what `aether evm show` says about decisions.
 
-use aether_consensus::{Ticket, TicketTarget};
-use aether_evm::{ChainConfig, Decision, RULES, Right};
-use aether_node_api::{
-    evm::{ChainGovernance, ChainProposal, ChainVote, ChainVoteOutcome},
-    groups::Group,
-};
+use aether_evm::{Decision, RULES, Right};
+use aether_node_api::evm::{ChainGovernance, ChainProposal, ChainVote, ChainVoteOutcome};
 use aether_node_frame::terminal::{Common, Connected, Output, output};
 
 use crate::evm::cli::Vote;
@@ -19,7 +15,6 @@ pub(super) async fn vote(common: &Common, vote: &Vote) -> anyhow::Result<()> {
     let decisions = vote.decisions();
     let mut request = ChainVote::new(decisions.iter().map(Decision::to_string).collect());
     request.withdraw = vote.withdraw;
-    request.force = vote.force;
     let call = vote.args.call(false);
     let voted = node.explain(node.client.vote_in_chain(chain, &request, call).await)?;
     if !vote.withdraw {
@@ -44,22 +39,6 @@ pub(super) async fn vote(common: &Common, vote: &Vote) -> anyhow::Result<()> {
         (None, _) => "passed".to_owned(),
     };
     Ok(output::line(&text)?)
-}
-
-/// Says so if a new chain didn't get the latest rules.
-pub(super) async fn note_earlier_rules(node: &Connected, group: &Group) -> anyhow::Result<()> {
-    let ticket = node.explain(node.client.group_ticket(&group.id).await)?;
-    let application = match Ticket::decode(&ticket.ticket)?.target {
-        TicketTarget::Genesis(genesis) => genesis.application,
-        TicketTarget::Draft(draft) => draft.application,
-    };
-    if ChainConfig::decode(&application).is_ok_and(|config| config.rules < RULES) {
-        output::note(&format!(
-            "a node runs an earlier release, so the chain has that release's rules; {}",
-            how_to_upgrade(&group.name)
-        ));
-    }
-    Ok(())
 }
 
 fn how_to_upgrade(chain: &str) -> String {

@@ -19,7 +19,7 @@ use crate::{
         Api,
         listener::{find, rpc_of},
     },
-    groups::{outdated_nodes, with_deadline},
+    groups::with_deadline,
 };
 
 #[derive(Deserialize, utoipa::IntoParams)]
@@ -51,9 +51,6 @@ pub(super) async fn vote(
 ) -> Result<Json<ChainVoted>, Problem> {
     let decisions = parse(&request.decisions)?;
     let rpc = rpc_of(&find(&api.groups, &chain).await?)?;
-    if decisions == [Decision::Rules(2)] && !request.withdraw && !request.force {
-        check_releases(&api, rpc.chain()).await?;
-    }
     let voting = Box::pin(cast(&api, rpc.chain(), &decisions, request.withdraw));
     let voted = with_deadline(deadline_seconds, async {
         match voting.await {
@@ -63,18 +60,6 @@ pub(super) async fn vote(
         }
     });
     voted.await?.map(Json)
-}
-
-/// A release without votes doesn't notice that one has passed, and goes on with blocks of its own.
-async fn check_releases(api: &Api, chain: &Chain) -> Result<(), Problem> {
-    let has_upgraded = chain.settings().is_some_and(|settings| settings.rules >= 2);
-    match outdated_nodes(api.node()).await.first() {
-        Some(peer) if !has_upgraded => Err(invalid(format!(
-            "{peer} runs an earlier release, which would serve other blocks than the chain's after \
-             this vote: upgrade or stop it first; if it is no member of the chain, add --force"
-        ))),
-        _ => Ok(()),
-    }
 }
 
 async fn cast(

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use aether_node_api::{
-    client::ClientError,
     groups::{self as types, GroupAgreed, GroupStatus},
     replication::{ReplicaHealth, ReplicationState},
 };
@@ -19,12 +18,8 @@ use crate::groups::cli::GroupArgs;
 /// The interval for polling whether a group has started.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Returns a group's health, unless the node runs an earlier release.
-pub(crate) async fn health(node: &Connected, group: &str) -> anyhow::Result<Option<ReplicaHealth>> {
-    match node.client.group_health(group).await {
-        Err(ClientError::Refused(problem)) if problem.status == 404 => Ok(None),
-        health => node.explain(health).map(Some),
-    }
+pub(crate) async fn health(node: &Connected, group: &str) -> anyhow::Result<ReplicaHealth> {
+    node.explain(node.client.group_health(group).await)
 }
 
 /// Returns a table's rows on the condition, the concerns, and what to do about each.
@@ -53,11 +48,11 @@ pub(super) async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()>
     }
     let mut table = output::table(&["NAME", "ID", "VALIDATORS", "STATUS"]);
     for group in &groups.groups {
-        let status = match health(&node, &group.id).await? {
-            Some(health) if group.next.is_none() && health.state != ReplicationState::Healthy => {
-                Cell::new(format!("started, but {}", health.state)).fg(color(&health))
-            }
-            _ => status_cell(group),
+        let health = health(&node, &group.id).await?;
+        let status = if group.next.is_none() && health.state != ReplicationState::Healthy {
+            Cell::new(format!("started, but {}", health.state)).fg(color(&health))
+        } else {
+            status_cell(group)
         };
         let name = Cell::new(output::sanitize(&group.name));
         table.add_row([name, Cell::new(&group.id), Cell::new(group.validators), status]);
@@ -112,11 +107,8 @@ pub(super) async fn show(
     let GroupStatus { group, agreed } = status;
     let mut table = output::table(&["GROUP", &output::sanitize(&group.name)]);
     table.add_row([Cell::new("id"), Cell::new(&group.id)]);
-    match &health {
-        Some(health) => table.add_rows(health_rows(health)),
-        None => table.add_row([Cell::new("status"), status_cell(&group)]),
-    };
-    let is_halted = health.is_some_and(|health| health.condition.is_halt());
+    table.add_rows(health_rows(&health));
+    let is_halted = health.condition.is_halt();
     if let Some(agreed) = agreed {
         for (name, value) in rows(&agreed, group.validators, is_halted) {
             table.add_row([Cell::new(name), value]);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use aether_ledger::{Address, GenesisConfig, Setup, Signers};
 use aether_light::Genesis;
 use aether_mesh::identity::public_key;
-use aether_node_api::client::ClientError;
 use aether_node_frame::terminal::{Common, Connected, output};
 
 use crate::groups::cli::GroupArgs;
@@ -60,11 +59,7 @@ pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<(
             None
         }
     };
-    // Nodes of earlier releases charge no refused call, and may not report the rules.
-    let is_strict = match node.client.ledger_rules(&target.group).await {
-        Err(ClientError::Refused(problem)) if problem.status == 404 => false,
-        rules => node.explain(rules)?.strict,
-    };
+    let is_strict = node.explain(node.client.ledger_rules(&target.group).await)?.strict;
     for height in full.into_iter().rev() {
         let block = node.explain(node.client.ledger_block(&target.group, height).await)?;
         let proposer = public_key(&block.block.proposer);

@@ -6,17 +6,15 @@ use aether_core::Hash;
 use aether_ledger::{Address, TransactionId, tokens::Symbol};
 use aether_mesh::access::Wall;
 use aether_node_api::{
-    client::ClientError,
     groups::client::GroupCall,
     ledgers::{LedgerChange, LedgerPayment},
-    problem::Problem,
 };
 use aether_node_frame::{
     terminal::{Common, Connected, Output, output},
     typed,
 };
 use aether_tables::csv_writer::{CsvWriter, escape};
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use comfy_table::{Cell, CellAlignment};
 use serde_json::Value;
 
@@ -118,12 +116,7 @@ async fn rows(
     let mut start_time = times.start;
     'all: while let Some(next) = before {
         let page = node.client.ledger_statement(ledger, who, Some(next), PAGE.min(limit)).await;
-        let page = match page {
-            Err(ClientError::Refused(Problem { status: 404, .. })) => {
-                bail!("the node runs an older release: restart it with this release")
-            }
-            page => node.explain(page)?,
-        };
+        let page = node.explain(page)?;
         for change in page.changes {
             if change.time_ms < times.start || rows.len() >= limit {
                 break 'all;

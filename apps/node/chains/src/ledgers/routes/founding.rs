@@ -2,7 +2,6 @@
 
 use aether_ledger::{Address, GenesisConfig, Prices, Setup, Staking, tokens::Refusal};
 use aether_light::Genesis;
-use aether_mesh::Node;
 use aether_node_api::{
     groups::Group,
     ledgers::{NewLedger, NewStaking},
@@ -16,10 +15,7 @@ use axum::{
 use serde::Deserialize;
 
 use super::parse_address;
-use crate::{
-    groups::{found, outdated_nodes, previous_nodes},
-    ledgers::Api,
-};
+use crate::{groups::found, ledgers::Api};
 
 /// Maximum unbonding period, in seconds.
 const MAX_TERM: u64 = 10 * 366 * 86_400;
@@ -27,11 +23,9 @@ const MAX_TERM: u64 = 10 * 366 * 86_400;
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct CreateQuery {
-    /// Lets nodes of release 585bb69 or earlier join. Refused calls are then free until version 3
-    /// of the rules.
-    /// By default, this is so if the mesh has such a node.
+    /// Makes refused calls free until version 3 of the rules.
     lenient: Option<bool>,
-    /// 2, or 1 to let nodes of release 0.1.1 join. By default it is 1 if the mesh has such a node.
+    /// 1, or 2, which is the default.
     edition: Option<u8>,
     /// The account that receives all fees. By default, each block's proposer receives its fees.
     fees_to: Option<String>,
@@ -72,8 +66,7 @@ pub(super) async fn create(
         config.staking = Some(Staking { least, term, lost });
         config.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
     }
-    let encoded =
-        encode(api.node(), &config, &query, fees_to).await.map_err(|error| wrong(&error))?;
+    let encoded = encode(&config, &query, fees_to).map_err(|error| wrong(&error))?;
     if encoded.len() > Genesis::MAX_APPLICATION {
         let count = config.accounts.len();
         let most = count * Genesis::MAX_APPLICATION / encoded.len();
@@ -88,9 +81,8 @@ pub(super) async fn create(
     found(&api.groups, &group, encoded, None).await
 }
 
-/// Encodes the kind of genesis that was asked for, or else the newest that all nodes can join.
-async fn encode(
-    node: &Node,
+/// Encodes the kind of genesis that was asked for.
+fn encode(
     config: &GenesisConfig,
     query: &CreateQuery,
     fees_to: Option<Address>,
@@ -107,11 +99,9 @@ async fn encode(
     if lenient == Some(true) && edition == Some(2) {
         return Err("a lenient ledger is of the first edition, without a recipient of fees".into());
     }
-    let has_oldest = !outdated_nodes(node).await.is_empty();
-    if lenient.unwrap_or(has_oldest && edition != Some(2)) {
+    if lenient == Some(true) {
         return Ok(config.encode_lenient());
     }
-    let default = if previous_nodes(node).await.is_empty() { 2 } else { 1 };
-    let setup = Setup::from(config.clone()).edition(edition.unwrap_or(default));
+    let setup = Setup::from(config.clone()).edition(edition.unwrap_or(2));
     Ok(fees_to.into_iter().fold(setup, Setup::fee_recipient).encode())
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::{lists, mempool_of};
 use crate::{
-    groups::{group_problem, outdated_nodes, submit_problem, with_deadline},
+    groups::{group_problem, submit_problem, with_deadline},
     ledgers::Api,
 };
 
@@ -21,8 +21,6 @@ use crate::{
 pub(super) struct VoteQuery {
     /// How long to wait for the validators: 10 by default.
     deadline_seconds: Option<f64>,
-    /// Vote even though the mesh has a node of release 585bb69 or earlier.
-    force: Option<bool>,
 }
 
 /// Casts this node's vote for a version of the rules, on a ledger without a governor. The version
@@ -43,24 +41,10 @@ pub(super) struct VoteQuery {
 pub(super) async fn vote(
     State(api): State<Api>,
     Path((ledger, version)): Path<(String, u32)>,
-    Query(VoteQuery { deadline_seconds, force }): Query<VoteQuery>,
+    Query(VoteQuery { deadline_seconds }): Query<VoteQuery>,
 ) -> Result<Json<LedgerRules>, Problem> {
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
     let group = mempool_of(&joined)?.group();
-    // A release without votes doesn't notice that one has passed. It is in no strict ledger.
-    if force != Some(true)
-        && let Some(peer) = outdated_nodes(api.node()).await.first()
-        && !group
-            .query_local(|ledger, view| ledger.is_strict(view))
-            .await
-            .map_err(submit_problem)?
-    {
-        let detail = format!(
-            "{peer} runs an earlier release, which could serve wrong balances after this vote: \
-             upgrade or stop it first; if it is no member of the ledger, add --force"
-        );
-        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
-    }
     let key = api.node().secret_key().clone();
     let voting = async { Ok(Ledger::vote_for_rules(group, &key, version).await) };
     match with_deadline(deadline_seconds, voting).await? {

@@ -12,7 +12,7 @@ use super::{
 /// The most nodes outside the members that a message names.
 const MAX_NAMED: usize = 4;
 
-/// What a node tells the others of its cluster. Earlier releases tell only the answers.
+/// What a node tells the others of its cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Statement {

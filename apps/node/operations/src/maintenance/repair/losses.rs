@@ -94,7 +94,7 @@ impl Rebuilt<'_> {
                 losses.incomplete.push(Loss { extent, advice, ..kept.clone() });
             }
         }
-        // The damaged store may know more: an earlier release kept no inventory.
+        // The damaged store may know more: the inventory may be missing.
         let later = self.damaged.with_later_writes().map(|store| self.raft_replicas(store));
         let later = later.into_iter().flatten().filter(|loss| loss.name.is_some());
         for loss in recorded.into_iter().chain(later).filter(|loss| !kept_raft.contains(loss)) {

@@ -1,4 +1,12 @@
-use super::*;
+use std::ffi::OsString;
+
+use aether_node_frame::settings::{
+    Api, Auth, Override, Preset, SettingsError, Sources, keys, values,
+};
+use aether_node_stores::queues::config::nats::Nats;
+use aether_node_web::sites::config::Cdn;
+
+use crate::program::SECTIONS;
 
 fn environment(pairs: &[(&str, &str)]) -> Vec<(OsString, OsString)> {
     pairs.iter().map(|(name, value)| (name.into(), value.into())).collect()
@@ -9,11 +17,11 @@ fn load_from(
     text: &str,
     variables: &[(&str, &str)],
     flags: Vec<Override>,
-) -> Result<Loaded, SettingsError> {
+) -> Result<Sources, SettingsError> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("aether.toml");
     std::fs::write(&path, text).unwrap();
-    load(Some(&path), environment(variables), flags)
+    Sources::load(SECTIONS, Some(&path), environment(variables), flags)
 }
 
 fn error_from(text: &str, variables: &[(&str, &str)]) -> String {
@@ -26,7 +34,7 @@ fn later_sources_win_and_origins_are_known() {
     let variables = [("AETHER_MESH", "42"), ("AETHER_NETWORK__TARGET_PEERS", "7")];
     let flags = vec![Override::flag("--relay", "roles.relay", true)];
     let loaded = load_from(file, &variables, flags).unwrap();
-    let settings = &loaded.settings;
+    let settings = &loaded.node;
     assert_eq!(settings.preset, Preset::Local);
     assert_eq!(settings.mesh, "42", "text stays text");
     assert_eq!(settings.network.target_peers, Some(7));
@@ -42,10 +50,11 @@ fn later_sources_win_and_origins_are_known() {
 fn sizes_may_have_units() {
     let file = "[blobs]\nquota = '1.5 G'\n[cdn]\ndisk = 4096\nmemory = '8GiB'\n";
     let variables = [("AETHER_NETWORK__MAX_MEMORY", "500MB")];
-    let settings = load_from(file, &variables, Vec::new()).unwrap().settings;
+    let loaded = load_from(file, &variables, Vec::new()).unwrap();
+    let (settings, cdn) = (&loaded.node, loaded.section::<Cdn>().unwrap());
     assert_eq!(settings.blobs.quota, Some(1_500_000_000));
-    assert_eq!(settings.cdn.disk, Some(4096));
-    assert_eq!(settings.cdn.memory, Some(8 << 30));
+    assert_eq!(cdn.disk, Some(4096));
+    assert_eq!(cdn.memory, Some(8 << 30));
     assert_eq!(settings.network.max_memory, Some(500_000_000));
     for wrong in ["", "-1", "GiB", "8 gigs", "1,5G"] {
         let error = error_from("", &[("AETHER_BLOBS__QUOTA", wrong)]);
@@ -58,9 +67,9 @@ fn sizes_may_have_units() {
 fn a_list_may_be_text() {
     let seeds = "/ip4/10.0.0.1/tcp/1, /ip4/10.0.0.2/tcp/2";
     let loaded = load_from("", &[("AETHER_NETWORK__SEEDS", seeds)], Vec::new()).unwrap();
-    assert_eq!(loaded.settings.network.seeds.len(), 2);
+    assert_eq!(loaded.node.network.seeds.len(), 2);
     let loaded = load_from("", &[("AETHER_NETWORK__LISTEN", "")], Vec::new()).unwrap();
-    assert_eq!(loaded.settings.network.listen, Some(Vec::new()), "only dials");
+    assert_eq!(loaded.node.network.listen, Some(Vec::new()), "only dials");
 }
 
 #[test]
@@ -139,7 +148,7 @@ fn variables_of_any_kubernetes_service_are_left_alone_but_typos_are_not() {
 
 #[test]
 fn the_table_lists_every_key_and_no_other() {
-    let settings = load_from("", &[], Vec::new()).unwrap().sources.to_json().unwrap();
+    let settings = load_from("", &[], Vec::new()).unwrap().to_json().unwrap();
     let mut names = Vec::new();
     for (name, value) in settings.as_object().unwrap() {
         match value.as_object() {
@@ -148,19 +157,18 @@ fn the_table_lists_every_key_and_no_other() {
         }
     }
     names.sort();
-    let mut table: Vec<_> = KEYS.iter().map(|key| key.name.to_owned()).collect();
+    let mut table: Vec<_> = keys::all(SECTIONS).iter().map(|key| key.name.to_owned()).collect();
     table.sort();
     assert_eq!(table, names);
 }
 
 #[test]
 fn the_default_file_sets_nothing_and_its_examples_are_valid() {
-    let loaded = load_from(&default_file(), &[], Vec::new()).unwrap();
-    let default = Settings { data: loaded.settings.data.clone(), ..Settings::default() };
-    assert_eq!(loaded.settings, default);
+    let default_file = keys::default_file(&keys::all(SECTIONS));
+    assert!(load_from(&default_file, &[], Vec::new()).unwrap().given.is_empty());
     // Examples that abbreviate a peer id with dots are skipped; all others must be valid when
     // uncommented.
-    let uncommented: String = default_file()
+    let uncommented: String = default_file
         .lines()
         .filter(|line| !line.starts_with("# ") && !line.contains("..."))
         .map(|line| format!("{}\n", line.trim_start_matches('#')))
@@ -173,7 +181,7 @@ fn settings_reach_the_node() {
     let text = "mesh = ''";
     let loaded = load_from(text, &[], Vec::new()).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let error = runtime.block_on(loaded.settings.builder().spawn()).unwrap_err();
+    let error = runtime.block_on(loaded.node.builder().spawn()).unwrap_err();
     assert!(error.to_string().contains("invalid mesh name"), "{error}");
 }
 
@@ -184,7 +192,10 @@ fn an_interface_that_others_reach_needs_tokens() {
         assert!(error.starts_with("AETHER_API__LISTEN: `api.listen`: "), "{error}");
         assert!(error.contains("api.auth = \"token\""), "{error}");
         let token = [("AETHER_API__LISTEN", listen), ("AETHER_API__AUTH", "token")];
-        assert_eq!(load_from("", &token, Vec::new()).unwrap().settings.api.auth, Auth::Token);
+        assert_eq!(
+            load_from("", &token, Vec::new()).unwrap().section::<Api>().unwrap().auth,
+            Auth::Token
+        );
         let clients = "[api]\ntls = true\nclient_ca = 'ca.pem'\n";
         assert!(error_from(clients, &token[..1]).contains("api.auth"), "certificates aren't roles");
     }
@@ -207,9 +218,9 @@ fn an_interface_is_not_secured_by_halves() {
         assert!(error.contains(word), "{error}");
     }
     let both = "[api]\ncertificate = 'c.pem'\nkey = 'k.pem'\nclient_ca = 'ca.pem'\n";
-    assert!(load_from(both, &[], Vec::new()).unwrap().settings.api.is_tls());
+    assert!(load_from(both, &[], Vec::new()).unwrap().section::<Api>().unwrap().is_tls());
     let variable = [("AETHER_API__TLS", "true"), ("AETHER_API__CLIENT_CA", "ca.pem")];
-    assert!(load_from("", &variable, Vec::new()).unwrap().settings.api.is_tls());
+    assert!(load_from("", &variable, Vec::new()).unwrap().section::<Api>().unwrap().is_tls());
     assert!(!Api::default().is_tls());
     let names = |listen: &str| {
         let listen = listen.parse().unwrap();
@@ -234,17 +245,17 @@ fn a_secret_may_be_in_a_file_as_editors_save_it() {
         let (_file, path) = secret_file(content.as_bytes());
         let variable = [("AETHER_NATS__CREDENTIALS_FILE", path.as_str())];
         let loaded = load_from("nats.credentials = 'overridden'", &variable, Vec::new()).unwrap();
-        assert_eq!(loaded.settings.nats.credentials.as_deref(), Some("~/hush "));
+        assert_eq!(loaded.section::<Nats>().unwrap().credentials.as_deref(), Some("~/hush "));
         assert!(loaded.origin("nats.credentials").contains(&path));
-        assert!(!loaded.sources.to_json().unwrap().to_string().contains("hush"));
-        assert_eq!(loaded.sources.secrets(), ["~/hush "], "bundles are cleaned of it");
+        assert!(!loaded.to_json().unwrap().to_string().contains("hush"));
+        assert_eq!(loaded.secrets(), ["~/hush "], "bundles are cleaned of it");
     }
     let (_file, path) = secret_file(b"\xff\xfeh\0\r\0\n\0");
     let loaded = load_from("", &[("AETHER_NATS__CREDENTIALS_FILE", &path)], Vec::new()).unwrap();
-    assert_eq!(loaded.sources.secrets(), ["h"], "PowerShell writes UTF-16");
+    assert_eq!(loaded.secrets(), ["h"], "PowerShell writes UTF-16");
     let variable = [("AETHER_NATS__CREDENTIALS", "later")];
     let loaded = load_from("nats.credentials_file = 'missing'", &variable, Vec::new()).unwrap();
-    assert_eq!(loaded.settings.nats.credentials.as_deref(), Some("later"));
+    assert_eq!(loaded.section::<Nats>().unwrap().credentials.as_deref(), Some("later"));
 }
 
 #[test]
@@ -270,10 +281,12 @@ fn a_file_that_holds_no_secret_is_named() {
 #[test]
 fn every_secret_has_a_file_form() {
     let file_keys = aether_node_frame::settings::secrets::FILE_KEYS;
-    let examples = KEYS.iter().filter(|key| !key.example.contains("..."));
-    let text: Vec<_> = examples.map(|key| format!("{} = {}", key.name, key.example)).collect();
-    let shown = load_from(&text.join("\n"), &[], Vec::new()).unwrap().sources.to_json().unwrap();
-    for key in KEYS.iter().filter(|key| !key.example.contains("...")) {
+    let mut examples = keys::all(SECTIONS);
+    examples.retain(|key| !key.example.contains("..."));
+    let text: Vec<_> =
+        examples.iter().map(|key| format!("{} = {}", key.name, key.example)).collect();
+    let shown = load_from(&text.join("\n"), &[], Vec::new()).unwrap().to_json().unwrap();
+    for key in examples {
         let value = shown.pointer(&format!("/{}", key.name.replace('.', "/"))).unwrap();
         let has_form = file_keys.iter().any(|form| form.name == format!("{}_file", key.name));
         assert_eq!(has_form, value == values::HIDDEN, "{}", key.name);
