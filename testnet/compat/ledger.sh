@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Upgrades a ledger of release 1820453 that is past a snapshot, node by node, and then votes for the
-# newest rules. At each step, every upgraded node must have the founder's balances and statements,
-# and know every request id. Nodes 3 and 4 join late, and node 4 is no archive. Needs jq.
+# Upgrades a ledger of release 1820453 that is past a snapshot, and then votes for the newest rules.
+# The first upgraded node must refuse the others, and say why. Once all are upgraded, each must have
+# the founder's balances and statements, and know every request id. Nodes 3 and 4 join late, and node
+# 4 is no archive. Needs jq.
 #
 # AETHER_OLD names the release's `aether`; without it that is built from the git history.
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
@@ -38,6 +39,8 @@ statements() {
     for account in "${accounts[@]}"; do on "$1" ledger history coins "$account" --csv | cut -d, -f1-6,8-; done
     on "$1" ledger accounts coins -o json
 }
+
+advises() { { on "$1" doctor || true; } | grep 'upgrade all nodes to 0.1.2 first'; }
 
 # call NODE NUMBER [AMOUNT]: makes the call with this number, under its id.
 call() { on "$1" ledger call coins --id "call-$2" --deadline 60s "${calls[$2]//AMOUNT/${3-40}}"; }
@@ -86,6 +89,9 @@ for node in 1 4 2 3; do
     kill "${pids[node]}" && wait "${pids[node]}"
     programs[node]=$new
     start "$node"
+    ((node != 1)) || eventually advises 1
+done
+for node in 1 4 2 3; do
     check "$node"
     must "$node" ledger send coins bob 1
     expected=$(statements 1)

@@ -1,17 +1,14 @@
 #!/usr/bin/env bash
-# Checks that two nodes of a release and two of this tree work together. It all runs twice, so that
-# each version founds and serves once. Needs curl and jq.
-#
-#   testnet/compat/mixed.sh [COMMIT]     the last release unless named
+# Checks that two nodes of the last release and two of this tree work together. It all runs
+# twice, so that each version founds and serves once. Needs curl and jq.
 #
 # AETHER_OLD names the release's `aether`; without it that is built from the git history.
 # AETHER_BUILT names a folder with this tree's `aether`, built already.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
-need_old "${1:-$last_release}"
+need_old "$last_release"
 built=$("$root/testnet/built.sh" -p aether-node)
 declare -A programs=([old]=$(realpath "$AETHER_OLD") [new]=$built/aether)
-options=()
 isolate
 cd "$scratch"
 
@@ -75,7 +72,7 @@ fetches() { on "$1" blob cat "$2" | cmp - numbers; }
 
 check_space() {
     local text=by
-    # Only an open space takes joiners of every release by its ticket.
+    # Only an open space takes joiners of both releases by its ticket.
     found space --access open
     for node in "${nodes[@]}"; do
         eventually on "$node" map put a-space ages "$node" 36
@@ -143,17 +140,10 @@ check_chain() {
     done
 }
 
-has_command() { "${programs[old]}" "$1" --help >/dev/null 2>&1; }
-
-parts=(topic service blob space group)
-if has_command kv; then parts+=(store queue); fi
-if has_command evm; then parts+=(chain); fi
-if has_command job; then
-    parts+=(jobs)
-    mkdir shared
-    echo word >shared/words.txt
-    options=(--share "shared=$PWD/shared" --allow-jobs "$("${programs[old]}" job key 2>key.log)")
-fi
+parts=(topic service blob space group store queue chain jobs)
+mkdir shared
+echo word >shared/words.txt
+options=(--share "shared=$PWD/shared" --allow-jobs "$("${programs[old]}" job key 2>key.log)")
 
 for order in "old1 new1 new2 old2" "new3 old3 old4 new4"; do
     read -ra nodes <<<"$order"

@@ -10,7 +10,7 @@ source "$(dirname "$0")/common.sh"
 cd "$root"
 CARGO_TARGET_DIR=$(target_folder)
 export CARGO_TARGET_DIR CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
-# CI compiles members with Clippy and denies warnings; old programs may use deprecated names.
+# CI compiles members with Clippy and denies warnings, but users' programs needn't pass that.
 unset RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
 
 cargo metadata --format-version 1 --no-deps | jq -r '

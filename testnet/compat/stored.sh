@@ -94,6 +94,23 @@ contents_1820453() {
         echo intact
 }
 
+# Version 1 of checkpoints, keeps and visitors, the second edition of ledgers, and a chain that
+# begins above block 0. This node was killed too.
+contents_d76f7a59() {
+    contents_1820453
+    echo "== checkpoint"; aether map export fleet status; aether doc show fleet log
+    echo "== keep"; aether map export crew notes
+    echo "== trash"; aether space trash diary | grep -c wednesday
+    echo "== ledger of the second edition"
+    aether ledger send guild "$payee" 7 --id invoice-2 >&2 && aether ledger balance guild "$payee"
+    aether ledger balance guild main
+    aether ledger escrows guild | grep -c "${payee::12}"
+    echo "== chain above block 0"
+    chain getBlockByNumber '"earliest", false' '[.number, .hash]' /moved | list
+    chain getBalance '"0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "latest"' . /moved
+    echo "== public app"; aether app visitors board | grep -c 'Visitor One'; aether map export board posts
+}
+
 # endpoint NAME: prints the URL of a listener, from the node's banner.
 endpoint() { awk -v name="$1" '$1 == name { print $2 }' "$folder.log"; }
 

@@ -13,14 +13,14 @@ slices=(seeds/mesh kills/load values/json store/histories seeds/crdt web/rolling
 # The checks of rounds, each with an estimate of its minutes on two cores. A name may be a glob.
 # Checks that have never passed run in this order, so it begins with some of every kind.
 rounds=(
-    seeds/new:5 store/histories:3 api/listing:4 mutants/aether-mesh-store:3 compat/{mixed,ledger}:4
+    seeds/new:5 store/histories:3 api/released:8 mutants/aether-mesh-store:3 compat/{mixed,ledger}:4
     chaos/new:8 sizes/aether-mesh-consensus:5 queue/histories:3 fuzz/decoders:18 upgrade/rolling:5
     kills/load:2 sizes/aether-crdt:6 store/disks:3 spaces/devices:4 mutants/aether-ledger:4
     sizes/aether-mesh:5 chaos/edges:4 evm/blocks:2 store/outage:2 kills/steps:3 chaos/private:4
     store/{shards,drill,cluster}:4 kills/disks:4 sizes/aether-node:12 'sizes/*:4' 'values/*:3'
     'spaces/*:4' seeds/years:4 model/states:5 jobs/{seeds,liars}:3 evm/{genesis,calls}:3
     web/{histories,rolling,hosts}:3 tour/{discovery,5}:8 networks/hosts:5 systems/pure:5 chaos/meshes:4
-    'mutants/*:8' model/ignored:25 manual/pages:25 api/released:30
+    'mutants/*:8' model/ignored:25 manual/pages:25
 )
 
 part_seeds() {
@@ -187,17 +187,11 @@ part_compat() {
     check git testnet/compat/git.sh ${short:+--quick}
     check readme testnet/compat/readme.sh ${short:+--quick}
     full manual testnet/compat/manual.sh
-    full first testnet/compat/mixed.sh 7561603
-    full 585bb69 testnet/compat/mixed.sh 585bb69
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
     check ledger testnet/compat/ledger.sh
 }
 
-part_api() {
-    long listing testnet/compat/api.sh --quick
-    check released testnet/compat/api.sh
-    full 585bb69 testnet/compat/api.sh 585bb69
-}
+part_api() { check released testnet/compat/api.sh; }
 
 part_soak() { check writes bench soak --minutes "${given[AETHER_SOAK_MINUTES]:-30}"; }
 

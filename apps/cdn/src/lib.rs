@@ -101,7 +101,6 @@ mod clock;
 mod disk;
 #[cfg(feature = "dns")]
 mod dns;
-mod earlier;
 #[cfg(feature = "mesh")]
 mod edge;
 mod embedding;
@@ -118,6 +117,8 @@ mod interim;
 mod keys;
 mod loops;
 mod memory;
+#[cfg(feature = "mesh")]
+mod migrations;
 mod origin;
 mod purge;
 mod rate_limit;
@@ -158,5 +159,3 @@ pub use self::{
     server::{Access, Server, Tls, VirtualHosts, serve},
     upstreams::{UpstreamStatus, Upstreams},
 };
-
-pub use crate::earlier::root::*;

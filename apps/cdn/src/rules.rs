@@ -14,8 +14,6 @@ pub mod status;
 pub mod storing;
 pub mod vary;
 
-pub use crate::earlier::rules::*;
-
 /// Builds a header map for tests.
 #[cfg(test)]
 pub(crate) fn fields_of(lines: &[(&'static str, &str)]) -> http::HeaderMap {

@@ -181,10 +181,6 @@ fn parse_status(status: &str) -> Option<Memory> {
     Some(Memory { resident: resident * 1024, peak: peak * 1024 })
 }
 
-#[deprecated = "renamed to `JsonProcess`"]
-#[doc(hidden)]
-pub type Asked = JsonProcess;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -87,7 +87,3 @@ impl Equivocator {
         self.node.shutdown().await;
     }
 }
-
-#[deprecated = "renamed to `Equivocator`"]
-#[doc(hidden)]
-pub type Liar = Equivocator;

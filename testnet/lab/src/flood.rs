@@ -136,9 +136,6 @@ impl Drop for Flood {
     }
 }
 
-#[doc(hidden)]
-pub use Attack as Turn;
-
 #[cfg(test)]
 mod tests {
     use super::*;

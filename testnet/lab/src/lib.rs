@@ -44,7 +44,6 @@ mod api;
 mod cluster;
 mod convergence;
 pub mod equivocator;
-pub mod firewall;
 pub mod flood;
 pub mod hosts;
 mod lab;
@@ -73,5 +72,3 @@ pub use self::{
 };
 
 // An alias of `equivocator`, for backward compatibility.
-#[doc(hidden)]
-pub use self::equivocator as liar;

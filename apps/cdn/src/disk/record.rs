@@ -11,7 +11,7 @@ use super::{MAX_INLINE, bodies::Bodies};
 use crate::{
     body::{Failure, SharedBody},
     clock::generation,
-    earlier, purge,
+    migrations, purge,
     rules::{control::CDN_CONTROL, freshness::Policy, storing::Audience},
     store::{Slices, Stored},
     wire::{decode_fields, encode_fields},
@@ -125,7 +125,7 @@ impl Record {
 
     /// Returns the tags. Earlier releases listed only the first of those in the headers.
     pub(super) fn into_tags(mut self) -> Vec<String> {
-        if self.tags.len() == earlier::MAX_TAGS
+        if self.tags.len() == migrations::MAX_TAGS
             && let Ok(fields) = decode_fields(self.fields)
         {
             self.tags.extend(purge::tags(&fields).iter().map(str::to_owned));
@@ -147,7 +147,7 @@ impl Record {
         }
         let audience = match self.audience {
             Some(audience) => audience,
-            None => earlier::disk::audience(&fields, &self.policy)
+            None => migrations::audience(&fields, &self.policy)
                 .ok_or("the response was cached by an earlier release and may be private")?,
         };
         let (content, name) = self.body.read(self.len, bodies, has_room).await?;

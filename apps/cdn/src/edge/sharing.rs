@@ -38,9 +38,8 @@ use crate::{
     body::{Body, Failure},
     cache::{Lookup, Offer},
     clock::{clock, instant},
-    earlier,
     keys::split_site,
-    loops,
+    loops, migrations,
     origin::{Born, FileVersion, HeadOnly},
     purge,
     rules::control::CDN_CONTROL,
@@ -269,7 +268,7 @@ impl Edge {
             let asked = clock();
             let reply = timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??;
             let is_earlier = self.inner.service.directory().is_earlier(&peer, &self.inner.site);
-            if is_earlier && purge::tags(reply.headers()).iter().count() > earlier::MAX_TAGS {
+            if is_earlier && purge::tags(reply.headers()).iter().count() > migrations::MAX_TAGS {
                 return Err("an edge of an earlier release may have missed a purge of a tag".into());
             }
             decode(reply.map(Body::new), asked)

@@ -87,8 +87,6 @@ fn parse(range: &[u8], len: u64) -> Option<RequestedRange> {
     Some(if start < end { RequestedRange::Part(start..end) } else { RequestedRange::Nothing })
 }
 
-pub use crate::earlier::rules_ranges::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -79,8 +79,6 @@ impl fmt::Display for CacheStatus {
     }
 }
 
-pub use crate::earlier::rules_status::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

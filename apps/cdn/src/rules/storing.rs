@@ -145,8 +145,6 @@ pub fn check(
     if policy.is_of_use() || is_validated { Ok(()) } else { Err(Uncacheable::Useless) }
 }
 
-pub use crate::earlier::rules_storing::*;
-
 #[cfg(test)]
 mod tests {
     use std::time::SystemTime;

@@ -24,7 +24,6 @@ mod proxying;
 mod publishing;
 mod purges;
 mod readiness;
-mod released;
 mod rule_privacy;
 mod served;
 mod serving;

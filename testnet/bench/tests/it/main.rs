@@ -13,7 +13,6 @@ use serde::{Serialize, de::DeserializeOwned};
 
 mod consensus;
 mod floors;
-mod released;
 
 const NODES: usize = 3;
 

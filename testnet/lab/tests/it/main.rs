@@ -2,5 +2,4 @@
 
 mod networks;
 mod programs;
-mod released;
 mod tour;

@@ -249,23 +249,6 @@ fn libraries_are_ready_for_a_registry() {
     }
 }
 
-#[test]
-fn former_package_names_forward_every_feature() {
-    let metadata = workspace();
-    let manifest = metadata.workspace_root.join("testnet/compat/renamed/Cargo.toml");
-    let mut command = MetadataCommand::new();
-    command.cargo_path(env!("CARGO")).manifest_path(manifest);
-    for former in &command.no_deps().exec().unwrap().packages {
-        let (dependency, target) = inner(&metadata, former).next().expect("it forwards");
-        assert_eq!(dependency.path.as_deref(), target.manifest_path.parent());
-        assert_eq!(former.version, target.version, "{}", former.name);
-        for feature in target.features.keys() {
-            let forwarded = vec![format!("renamed/{feature}")];
-            assert_eq!(former.features.get(feature), Some(&forwarded), "{}", former.name);
-        }
-    }
-}
-
 /// Returns the workspace root.
 pub(crate) fn root() -> PathBuf {
     workspace().workspace_root.into()

@@ -3,6 +3,5 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests panic as the tests do")]
 
 mod probe;
-mod released;
 mod tickets;
 mod world;

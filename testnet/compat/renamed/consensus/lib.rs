@@ -1,3 +1,0 @@
-//! The former name of the package `aether-mesh-consensus`.
-
-pub use renamed::*;

@@ -1,3 +1,0 @@
-//! The former name of the package `aether-mesh-core`.
-
-pub use renamed::*;
