@@ -1,7 +1,7 @@
 //! Attachments: files that belong to a space.
 //!
 //! 1. **Names are a map** of the space, so they are signed, merged and voided like any other value,
-//!    and releases that don't know attachments pass them on. See `record`.
+//!    and replicate with the space. See `record`.
 //! 2. **Each space has its own blob store**, apart from the node's. An id means nothing outside its
 //!    space, and what serves the node's blobs can't reach a file. See `disk`.
 //! 3. **Ids and content go only to peers that may read the space.** See `members` and `serving`.

@@ -16,15 +16,32 @@
 //! # Your own types
 //!
 //! Derive [`Hydrate`](trait@Hydrate) and [`Reconcile`](trait@Reconcile), and pass the initial value
-//! to [`Template::of`] to get the document's template. [`typed`](crate::proto::document::typed)
-//! describes how such values merge, and [`Template::migrate`] adds fields in later versions. The
-//! derived code refers to two crates, so depend on these releases:
+//! to [`Template::of`] to get the document's template. [`Template::migrate`] adds fields in later
+//! versions. The derived code refers to two crates, so depend on these releases:
 //!
 //! ```toml
 //! [dependencies]
 //! automerge = "0.12"
 //! autosurgeon = "0.14"
 //! ```
+//!
+//! # Writing and merging
+//!
+//! Only differences are written, through an [`Edit`] with its usual checks:
+//!
+//! | in the type | in the document | result of concurrent writes |
+//! |---|---|---|
+//! | a struct, a map with string keys | a map | merged field by field; fields unknown to the type are left unchanged |
+//! | a `Vec` of a type with a `#[key]` | a list | merged: items are matched by key, and merge field by field |
+//! | a `Vec` of a type without | a list | items are matched by index, so inserting one overwrites all after it. Give them keys |
+//! | [`MovableList`] | a list of ranks and values | merged: items merge field by field, also while they are moved |
+//! | [`Text`] | a text | merged character by character |
+//! | [`Counter`] | a counter | the sum |
+//! | any other value, including `String` | a value | one wins; the other is retained as a [conflict](View::conflicts) until the field is written again |
+//!
+//! A `Vec` has no move: an item that changes its place is deleted and recreated, so concurrent
+//! writes to it are lost. Use a [`MovableList`] for what users reorder. All items of a `Vec`
+//! between the first and last difference are compared pairwise.
 
 #[doc(no_inline)]
 pub use autosurgeon::{Hydrate, Reconcile};
@@ -33,9 +50,12 @@ pub use autosurgeon::{Hydrate, Reconcile};
 #[doc(hidden)]
 pub use crate::documents::diff_tokens;
 pub use crate::documents::proto::{
-    ChangeHash, Kind,
+    ActorId, ChangeHash, Kind,
     anchor::{Anchor, Bias},
-    content::{Content, Expand, Mark, Node, ObjId, OpRef, PLACEHOLDER, Prop, Scalar, Span},
+    body::{Broken, Refused},
+    content::{
+        Content, Expand, Mark, Node, ObjId, OpRef, PLACEHOLDER, Prop, Scalar, Span, TextUnit,
+    },
     copy::Source,
     edit::{Edit, EditError},
     patch::{Patch, PatchAction, PatchMismatch},

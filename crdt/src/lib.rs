@@ -42,16 +42,12 @@
 //! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
 //! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is sharded across the members of a
 //!   space.
-//! - [`proto`]: the pure protocol logic, with the wire and signature formats. Its core is the
-//!   **feed**: one author's append-only log, whose entries are numbered, linked by BLAKE3 and
-//!   signed with Ed25519. State is a pure function of a set of feed entries.
 //!
 //! A space's [`Mode`], fixed at creation, determines who may read and write: by default only
 //! members with a [`Role`], which the creator's ticket or a [grant](Space::grant) gives, and in an
 //! open space everyone with its ticket. [`Space::remove`] revokes a role. All replicas evaluate
-//! grants and removals identically, in whatever order they receive them ([`proto::access`]). Any
-//! writer can fill the disks of all other nodes, so give write access, or a ticket, only to those
-//! you trust with that.
+//! grants and removals identically, in whatever order they receive them. Any writer can fill the
+//! disks of all other nodes, so give write access, or a ticket, only to those you trust with that.
 //!
 //! Overwritten and removed values go at the next [checkpoint](Space::checkpoint), which an owner's
 //! node makes by itself. A [compaction](Space::compact) erases them from the disks at once.
@@ -80,6 +76,7 @@
 //! | module | job |
 //! |---|---|
 //! | `log` | entries and their operations, feeds, access control, the entry store |
+//! | `migrations` | converting stored data to the current formats, at opening |
 //! | `replication` | replicas, anti-entropy, the driver and the handle to a space |
 //! | `maps` | typed maps, sets, counters and registers, and watching them |
 //! | `attachments` | files that belong to a space |
@@ -89,26 +86,26 @@
 //! | `people` | people, their devices and keepers, invites, and changes of members |
 //! | `spaces` | creating, joining, closing, exporting and compacting spaces, and their trash |
 //! | `document` | re-exports of the types that read and edit a document |
-//! | `proto` | re-exports of the pure protocols |
+//! | `types` | re-exports of the ids, times and error causes that signatures name |
+//! | `proto` | re-exports of the pure protocols, for simulations and Aether's other crates; not stable |
 
 mod attachments;
 pub mod document;
 mod documents;
-mod earlier;
 mod log;
 #[cfg(feature = "net")]
 mod maps;
+mod migrations;
 mod partitioned;
 mod people;
 mod presence;
+#[doc(hidden)]
 pub mod proto;
 mod replication;
 #[cfg(feature = "net")]
 mod spaces;
+pub mod types;
 
-#[cfg(feature = "net")]
-#[doc(hidden)]
-pub use self::replication::serve_streams;
 #[cfg(feature = "net")]
 pub use self::{
     attachments::{
@@ -116,14 +113,16 @@ pub use self::{
         Attachments,
     },
     documents::{
-        Authorship, ChangeBatch, ChangeBatches, ChangeError, Contents, ContentsEvent,
-        ContentsWatch, CopyError, Document, DocumentError, Draft, Lane, LaneError, LastingLane,
-        MergeError, Missed, PatchEvent, Patches, Revision,
+        Authorship, ChangeError, Contents, ContentsEvent, ContentsWatch, CopyError, Document,
+        DocumentError, Draft, MergeError, Missed, PatchEvent, Patches, Revision,
     },
-    log::proto::space::{Mode, Role},
+    log::proto::{
+        id::{Position, SpaceId},
+        space::{Genesis, Mode, Role},
+    },
     maps::{
-        AsKey, Author, Changed, Counter, Key, LookupError, Map, MapBatch, OwnFeeds, RecentWrites,
-        Register, Set, Watch, WriteError,
+        AsKey, Author, Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch,
+        WriteError,
     },
     partitioned::{
         CopyState, ParseCursorError, PartitionCopy, PartitionError, PartitionMember,
@@ -147,4 +146,11 @@ pub use self::{
         ExportProgress, Footprint, ImportError, Imported, Restored, Spaces, Trash, TrashError,
         TrashItem, TrashKind,
     },
+};
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub use self::{
+    documents::{ChangeBatch, ChangeBatches, Lane, LaneError, LastingLane},
+    maps::{OwnFeeds, RecentWrites},
+    replication::serve_streams,
 };

@@ -7,8 +7,6 @@ mod handle;
 pub mod proto;
 #[cfg(feature = "net")]
 mod task;
-#[cfg(feature = "net")]
-mod topic;
 
 #[cfg(feature = "net")]
 pub use self::{

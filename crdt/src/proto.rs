@@ -1,5 +1,9 @@
 //! The protocol logic: pure, without clocks, entropy, tasks, sockets or files.
 //!
+//! This module is for simulations, fuzz targets and Aether's other crates, and may change in any
+//! release. Its core is the **feed**: one author's append-only log, whose entries are numbered,
+//! linked by BLAKE3 and signed with Ed25519. State is a pure function of a set of feed entries.
+//!
 //! In reading order:
 //!
 //! - [`id`]: identifiers of spaces, feeds, entries and operations.
@@ -24,8 +28,6 @@
 //! - [`partitions`]: maps that are split among members: ownership and maintenance.
 //! - [`document`]: Automerge documents: change validation, reading, writing, undo and lifecycle.
 
-#[doc(hidden)]
-pub use crate::log::proto::store as book;
 pub use crate::{
     attachments::proto as attachments,
     documents::proto as document,

@@ -40,6 +40,8 @@ mod task;
 mod task_set;
 #[cfg(feature = "net")]
 mod ticket;
+#[cfg(feature = "net")]
+mod unlisted;
 
 #[cfg(feature = "net")]
 pub(crate) use self::{
@@ -49,7 +51,7 @@ pub(crate) use self::{
     link::tag,
     request::{Request, SpaceEvent, SpaceShared, Writer, Written},
     storage::{FeedTable, SpaceSnapshot, SpaceStore},
-    task::{PartitionRequest, PresenceRequest, is_visible, owner_key, subject_of, wall},
+    task::{PartitionRequest, PresenceRequest, owner_key, subject_of, wall},
     task_set::{EventSource, TaskSet},
     ticket::TicketInvite,
 };

@@ -158,7 +158,7 @@ impl Names {
         self.add(record.collection(), &record.name);
     }
 
-    /// Adds a name that may have no record, because an older release listed it.
+    /// Adds the name of a text, which may be listed without a record.
     fn add_text(&mut self, name: &str) {
         let [text, _] = names::built_in(name);
         self.add_record(&text);

@@ -37,9 +37,11 @@ pub enum CopyError {
 
 impl Document {
     /// Copies the current content, without history, into a new document in the same space and with
-    /// the same [template](crate::proto::document::template). See the [copy
-    /// module](crate::proto::document::copy) for what is preserved. Returns once the copy is
-    /// locally durable. To go on under the same name, [renew](Self::renew) the document.
+    /// the same template. Returns once the copy is locally durable. To go on under the same name,
+    /// [renew](Self::renew) the document.
+    ///
+    /// A copy has every value, including text blocks and marks. Marks get the default expansion,
+    /// conflicts are resolved to the winner, and counters start at their current value.
     ///
     /// The application must direct other users to the copy. They are not notified, and their
     /// concurrent or later writes to the old document don't reach it.

@@ -46,6 +46,7 @@ pub struct ChangeBatches {
 
 impl Document {
     /// Returns the Automerge actor that a lane writes as in this document.
+    #[doc(hidden)]
     pub fn actor_of(&self, lane: &Lane) -> ActorId {
         lane.actor(&self.space, &self.collection)
     }
@@ -56,6 +57,7 @@ impl Document {
     ///
     /// # Errors
     /// The lease has ended, a change is invalid, or the changes can't be stored.
+    #[doc(hidden)]
     pub async fn submit(&self, holder: &str, changes: Vec<Vec<u8>>) -> Result<(), LaneError> {
         // The lease may be in a newer feed than the one that the document was opened with.
         self.send(Command::UseFeed(lanes::own_feed(&self.space).await?)).await?;
@@ -71,6 +73,7 @@ impl Document {
     ///
     /// # Errors
     /// A change is invalid, or the changes can't be stored.
+    #[doc(hidden)]
     pub async fn submit_in(
         &self,
         lane: LastingLane,
@@ -89,6 +92,7 @@ impl Document {
     ///
     /// # Errors
     /// The document can't be read.
+    #[doc(hidden)]
     pub async fn dropped(
         &self,
         mut changes: Vec<ChangeHash>,
@@ -120,6 +124,7 @@ impl Document {
     ///
     /// # Errors
     /// The document can't be opened.
+    #[doc(hidden)]
     pub async fn changes_since(
         &self,
         version: Vec<ChangeHash>,

@@ -130,8 +130,8 @@ pub enum DocumentError {
         /// The number of templates.
         count: usize,
     },
-    /// The document's template isn't recorded, because an older release wrote the document or the
-    /// template is over 256 KiB.
+    /// The document's template isn't recorded, because the document was written without a record
+    /// or the template is over 256 KiB.
     #[error(
         "the template of document {name:?} is not recorded; upgrade the application that wrote \
          it, and edit the document there"
@@ -234,6 +234,7 @@ impl Document {
     }
 
     /// Returns the document's id in its space, a hash of its name, template and generation.
+    #[doc(hidden)]
     pub const fn id(&self) -> Collection {
         self.collection
     }
@@ -323,14 +324,14 @@ impl Document {
         Ok(self.view(|view| view.content(ObjId::Root)).await??)
     }
 
-    /// Reads the entire document as an application type. See [`typed`]. Absent fields that the
+    /// Reads the entire document as an application type. See [`document`]. Absent fields that the
     /// template's [migrations](Template::migrate) add read as their defaults.
     ///
     /// # Errors
     /// The document can't be opened, doesn't match the type, or has
     /// [another template](Self::check_template).
     ///
-    /// [`typed`]: crate::proto::document::typed
+    /// [`document`]: crate::document#your-own-types
     pub async fn read<T: Hydrate + Send + 'static>(&self) -> Result<T, DocumentError> {
         let template = self.template.clone();
         let listing = self.listing.clone();
@@ -344,14 +345,14 @@ impl Document {
     }
 
     /// Edits the document as an application type. Only the closure's modifications are written, and
-    /// they merge with concurrent writes as described in [`typed`]. Atomic, like
+    /// they merge with concurrent writes as described in [`document`]. Atomic, like
     /// [`change`](Self::change).
     ///
     /// # Errors
     /// Fails if the closure fails, and with the errors of [`read`](Self::read) and
     /// [`change`](Self::change).
     ///
-    /// [`typed`]: crate::proto::document::typed
+    /// [`document`]: crate::document#your-own-types
     pub async fn update<T, R>(
         &self,
         update: impl FnOnce(&mut T) -> Result<R, EditError> + Send + 'static,
@@ -392,13 +393,11 @@ impl Document {
     }
 
     /// Returns the document's weight, a measure of its size including history: about one unit per
-    /// character typed or deleted. Edits beyond [`DEFAULT_LIMIT`] are rejected; a
+    /// character typed or deleted. Edits beyond 2,097,152 units are rejected; a
     /// [renewed](Self::renew) document starts without history.
     ///
     /// # Errors
     /// The document can't be opened.
-    ///
-    /// [`DEFAULT_LIMIT`]: crate::proto::document::weight::DEFAULT_LIMIT
     pub async fn weight(&self) -> Result<u64, DocumentError> {
         self.run(|open_doc| open_doc.weight()).await?
     }

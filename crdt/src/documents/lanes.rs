@@ -177,6 +177,7 @@ impl Space {
     ///
     /// # Errors
     /// This node can't write to the space.
+    #[doc(hidden)]
     pub async fn lease_lane(&self, holder: &str) -> Result<Lane, LaneError> {
         self.lease(digest(holder)).await
     }

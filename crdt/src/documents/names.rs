@@ -18,7 +18,7 @@ use crate::{
 
 static TEXT: LazyLock<Template> = LazyLock::new(Template::text);
 
-/// Returns the records that a name has with the two built-in templates. Older releases wrote none.
+/// Returns the records that a name has with the two built-in templates, even if none is stored.
 pub(super) fn built_in(name: &str) -> [Record; 2] {
     [Record::new(name, TEXT.change()), Record::new(name, None)]
 }
@@ -37,7 +37,7 @@ pub(super) fn search(space: &Space, name: &str) -> Result<Vec<Record>, ReadError
     let is_listed =
         name.len() <= MAX_KEY && directory::contains(space.storage(), &DOCUMENTS, name.as_bytes())?;
     let found = existing(space, name, built_in(name).into_iter().chain(guesses))?;
-    // Older releases list a text even if nothing was written to it.
+    // A name that is listed without a record or a change is an empty text.
     if found.is_empty() && is_listed && !is_stale(space, name)? {
         return Ok(vec![Record::new(name, TEXT.change())]);
     }
@@ -154,7 +154,7 @@ impl Space {
 
 impl Document {
     /// Lists the document in its space without an edit, unless it is listed already. Use this for
-    /// an empty document, for one that an older release wrote, or to give a name a second template
+    /// an empty document, for one that has no record yet, or to give a name a second template
     /// on purpose. Returns once locally durable.
     ///
     /// # Errors

@@ -35,5 +35,3 @@ pub use crate::log::proto::change::{
     MAX_MARKS, MAX_MESSAGE, MAX_OP, MAX_OPERATIONS, MAX_TIME, ObjectId, OpId, Row, Rule, SLACK,
     Value, op,
 };
-
-pub use crate::earlier::documents_proto::*;

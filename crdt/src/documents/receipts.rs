@@ -223,6 +223,7 @@ impl Document {
     ///
     /// # Errors
     /// The receipts don't prove a change, a dependency is missing, or the changes can't be stored.
+    #[doc(hidden)]
     pub async fn take_back(
         &self,
         receipts: Vec<Vec<u8>>,

@@ -105,7 +105,7 @@ impl Space {
 impl Document {
     /// Continues the document under its name with its present content, and without the history
     /// that counts toward its [limit](Self::weight). Returns the new handle once that is locally
-    /// durable. See the [copy module](crate::proto::document::copy) for what is preserved.
+    /// durable. It preserves what a [copy](Self::copy_to) does.
     ///
     /// On all nodes, earlier handles then fail with [`DocumentError::Deleted`], and opening the
     /// name again yields the renewed document. The earlier one stays in the

@@ -1,4 +1,4 @@
-//! Documents that an older release wrote without a record.
+//! Documents that were written without a record.
 
 use std::collections::BTreeMap;
 

@@ -44,6 +44,7 @@ impl Space {
     ///
     /// # Errors
     /// The space was closed.
+    #[doc(hidden)]
     pub async fn own_feeds(&self) -> Result<OwnFeeds, OpenError> {
         let node = self.node().secret_key().public();
         let read = self.visit(move |replica, _| {
@@ -70,6 +71,7 @@ impl Space {
     ///
     /// # Errors
     /// The space was closed, or can't be read.
+    #[doc(hidden)]
     pub async fn recent_writes(
         &self,
         map: &str,

@@ -41,8 +41,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// level `One`, reads and writes succeed as long as any node can serve them (a sloppy quorum). A
 /// write that reaches no owner is then stored as a hint, which even a read at level `All` misses
 /// until the hint is handed off. Concurrent writes are all retained and the latest by hybrid time
-/// is returned; there is no ordering across keys. See
-/// [`proto::partitions`](crate::proto::partitions) for the exact guarantees.
+/// is returned; there is no ordering across keys. While the members are cut off from each other
+/// during a change of membership, each side may form its own quorum. A write that fails may still
+/// take effect.
 ///
 /// **Members** join and leave without downtime: owners hand off their data, and a copy is only
 /// dropped once all owners hold its contents. Non-members read and write through the owners, just

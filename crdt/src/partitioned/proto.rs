@@ -67,7 +67,5 @@ pub use self::{
     rebalancer::{Comparison, Progress, Rebalancer, Role},
 };
 
-pub use crate::earlier::partitioned_proto::*;
-
 #[cfg(test)]
 mod tests;

@@ -46,8 +46,8 @@ pub(super) struct StoredInvite {
     pub(super) is_used: bool,
     /// Whether it admits any number of nodes. It has no claimant, and `is_used` once it has ended.
     pub(super) is_standing: bool,
-    /// The hash of the removals that this node knew when it made the invite. Earlier releases
-    /// stored none, and a claim takes its place on the disk.
+    /// The hash of the removals that this node knew when it made the invite. A stored invite may
+    /// have none, and a claim takes its place on the disk.
     pub(super) removals: Option<Hash>,
 }
 

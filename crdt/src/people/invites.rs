@@ -77,7 +77,7 @@ impl Invite {
 
 impl StoredInvite {
     /// Whether no removal has ended the invite. Asking who redeems it isn't enough, since a removed
-    /// member can make new keys. But that is all there is to go by for an earlier release's invite.
+    /// member can make new keys. But that is all there is to go by if the invite has no hash.
     pub(super) fn holds(&self, access: &Access, redeemers: &[PublicKey]) -> bool {
         match self.removals {
             _ if self.is_standing => {

@@ -21,7 +21,7 @@ const VERSION: u8 = 1;
 /// | bytes | field |
 /// |---|---|
 /// | 1 | 1 |
-/// | 1, n | length and bytes of the [anchor](crate::proto::document::anchor) where the selection starts |
+/// | 1, n | length and bytes of the [anchor](crate::document::Anchor) where the selection starts |
 /// | n | the anchor where the cursor is |
 ///
 /// Cursors are untrusted input: malformed bytes fail to decode, and a cursor that refers to nothing

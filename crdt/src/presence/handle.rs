@@ -2,7 +2,7 @@
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
-use aether_mesh::{PeerId, TopicError, identity};
+use aether_mesh::{PeerId, identity};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{
     broadcast::{self, error::RecvError},
@@ -28,13 +28,11 @@ use crate::{
 /// nothing is stored. A node doesn't see its own values.
 ///
 /// **Visibility.** In a space with restricted read access, all members are visible; in other
-/// spaces, only writers. Any node in the mesh that knows the space's id can read the values, so
-/// don't put secrets in them.
+/// spaces, only writers. Every node that may read the space can read the values.
 ///
 /// **Limits.** An encoded value has at most 4 KiB. A node has at most 16 names per space, with 16
 /// KiB in total. At most 256 nodes are visible. The number of spaces is unlimited, and values that
-/// don't change cause no traffic. Only a space that is synced with a node of an older release needs
-/// a topic and heartbeats. Such spaces get at most a third of the node's topics.
+/// don't change cause no traffic.
 ///
 /// Cloning is cheap. A node's values remain until they are cleared or all presence handles of the
 /// space are dropped.
@@ -83,9 +81,6 @@ pub enum PresenceError {
         /// The encoder's error message.
         reason: String,
     },
-    /// The space's topic can't be joined. This release never returns it.
-    #[error("failed to join the space's presence topic: {0}")]
-    Topic(#[from] TopicError),
 }
 
 /// A peer's presence value.

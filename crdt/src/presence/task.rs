@@ -6,17 +6,15 @@ use std::{sync::Arc, time::Duration};
 
 use aether_core::{Protocol as _, PublicKey};
 use aether_mesh::Clock;
-use futures::future::BoxFuture;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::Instrument as _;
 
 use super::{
     PresenceError,
-    proto::{Config, Input, Output, Presence},
-    topic::{PresenceTopic, TopicEvent},
+    proto::{Input, Output, Presence},
 };
 use crate::replication::{
-    EventSource, PresenceRequest, Request, Space, is_visible, proto::listeners::PeerStates,
+    EventSource, PresenceRequest, Request, Space, proto::listeners::PeerStates,
 };
 
 type Reply<T> = oneshot::Sender<Result<T, PresenceError>>;
@@ -38,7 +36,7 @@ pub(super) struct ValueEvent {
 }
 
 /// Returns the channels of a space's task, spawning the task if necessary. A new task publishes
-/// nothing until the previous one has sent its leave message.
+/// nothing until the previous one has stopped.
 pub(super) fn get_or_spawn(space: &Space) -> (mpsc::Sender<Command>, EventSource<Arc<ValueEvent>>) {
     let run = |inbox, events| {
         let span = tracing::info_span!(parent: None, "presence", space = %space.id());
@@ -47,45 +45,20 @@ pub(super) fn get_or_spawn(space: &Space) -> (mpsc::Sender<Command>, EventSource
     space.presences().get_or_spawn(space.runtime(), space.id(), run)
 }
 
-/// The space's topic, which is joined only while a peer needs it.
-enum Fallback {
-    Unused,
-    Joining(BoxFuture<'static, Option<PresenceTopic>>),
-    Joined(Box<PresenceTopic>),
-}
-
-impl Fallback {
-    /// Returns the topic's next event, or `None` if the node has stopped. Cancel safe.
-    async fn next(&mut self) -> Option<TopicEvent> {
-        loop {
-            match self {
-                Self::Unused => return std::future::pending().await,
-                Self::Joining(join) => *self = Self::Joined(Box::new(join.await?)),
-                Self::Joined(topic) => return topic.next().await,
-            }
-        }
-    }
-}
-
 struct PresenceTask {
     presence: Presence,
     space: Space,
-    fallback: Fallback,
-    /// The last states that were sent and received over the links.
-    said: Vec<u8>,
+    /// The peers' last states.
     heard: PeerStates,
     events: broadcast::Sender<Arc<ValueEvent>>,
     clock: Clock,
 }
 
 impl PresenceTask {
-    #[expect(clippy::disallowed_methods, reason = "the task draws its seed")]
     fn new(space: Space, events: broadcast::Sender<Arc<ValueEvent>>) -> Self {
         Self {
-            presence: Presence::new(Config::default(), rand::random()),
+            presence: Presence::default(),
             space,
-            fallback: Fallback::Unused,
-            said: Vec::new(),
             heard: PeerStates::default(),
             events,
             clock: Clock::start(),
@@ -96,7 +69,6 @@ impl PresenceTask {
         let mut space_events = self.space.subscribe();
         let (listener, mut heard) = watch::channel(PeerStates::default());
         tell_driver(&self.space, PresenceRequest::Listen(listener)).await;
-        self.handle(Input::Reaches(true)).await;
         while !self.space.is_left() {
             let wake = self.presence.poll_timeout();
             let input = tokio::select! {
@@ -112,10 +84,6 @@ impl PresenceTask {
                     }
                     Err(_) => break,
                 },
-                event = self.fallback.next() => match event {
-                    Some(event) => Some(self.on_topic(event).await),
-                    None => break,
-                },
                 // The loop condition checks whether the space was closed or deleted.
                 event = space_events.recv() => match event {
                     Err(broadcast::error::RecvError::Closed) => break,
@@ -128,9 +96,6 @@ impl PresenceTask {
             }
         }
         tell_driver(&self.space, PresenceRequest::Stop).await;
-        if let (Fallback::Joined(topic), Some(bytes)) = (self.fallback, self.presence.farewell()) {
-            topic.leave(bytes).await;
-        }
     }
 
     fn on_command(&self, command: Command) -> Option<Input> {
@@ -155,56 +120,23 @@ impl PresenceTask {
     }
 
     fn on_heard(&mut self, heard: PeerStates) {
-        for gone in self.heard.states.keys().filter(|peer| !heard.states.contains_key(*peer)) {
-            self.presence.forget(*gone);
+        let now = self.clock.now();
+        for author in self.heard.keys().filter(|peer| !heard.contains_key(*peer)).copied() {
+            self.presence.handle(now, Input::Gone { author });
         }
-        for (peer, state) in &heard.states {
-            if self.heard.states.get(peer) != Some(state) {
-                self.presence.on_linked(*peer, state);
+        for (&author, state) in &heard {
+            if self.heard.get(&author) != Some(state) {
+                self.presence.handle(now, Input::Received { author, bytes: state.to_vec() });
             }
-        }
-        if heard.has_old_peer && !self.heard.has_old_peer {
-            if self.space.presence_topics().available_permits() == 0 {
-                tracing::warn!(
-                    "presence in this space waits for a free topic to reach nodes of an older \
-                     release: upgrade them"
-                );
-            }
-            self.fallback = Fallback::Joining(Box::pin(PresenceTopic::join(self.space.clone())));
-        } else if self.heard.has_old_peer && !heard.has_old_peer {
-            self.fallback = Fallback::Unused;
-            self.presence.forget_unlinked();
         }
         self.heard = heard;
-    }
-
-    async fn on_topic(&mut self, event: TopicEvent) -> Input {
-        let TopicEvent::Heard(mut message) = event else {
-            // Starting anew asks the listeners for their values.
-            self.presence.handle(self.clock.now(), Input::Reaches(false));
-            return Input::Reaches(true);
-        };
-        let member = message.author;
-        let role = self.space.request(|space, reply| Request::Role { space, member, reply }).await;
-        message.counts = is_visible(self.space.genesis().mode(), role.flatten());
-        Input::Heard(message)
     }
 
     async fn handle(&mut self, input: Input) {
         self.presence.handle(self.clock.now(), input);
         while let Some(output) = self.presence.poll_output() {
             match output {
-                Output::Say(bytes) => {
-                    if let Fallback::Joined(topic) = &mut self.fallback {
-                        topic.publish(bytes);
-                    }
-                    // Links need neither heartbeats nor answers.
-                    let state = self.presence.state();
-                    if state != self.said {
-                        self.said.clone_from(&state);
-                        tell_driver(&self.space, PresenceRequest::Say(state)).await;
-                    }
-                }
+                Output::Send(state) => tell_driver(&self.space, PresenceRequest::Say(state)).await,
                 Output::Changed { author, name, value } => {
                     // There may be no subscribers.
                     let _ = self.events.send(Arc::new(ValueEvent { author, name, value }));

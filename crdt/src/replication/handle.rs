@@ -39,8 +39,6 @@ pub(crate) struct DriverHandle {
     /// The runtime on which document tasks run.
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) presences: TaskSet<SpaceId>,
-    /// The topics that presence may use, for peers of older releases.
-    pub(crate) presence_topics: Arc<Semaphore>,
     /// The memory budget for loading documents, in MiB.
     pub(crate) loading: Arc<Semaphore>,
     /// Held while a lane is leased.
@@ -96,7 +94,6 @@ impl DriverHandle {
                 };
                 driver.interests = Some(drivers_interests);
                 driver.private_mesh = own.is_private().then(|| own.clone());
-                driver.data.clone_from(&own.config().data);
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 match runtime {
                     Ok(runtime) => {
@@ -116,7 +113,6 @@ impl DriverHandle {
             runtime.spawn_task(links.run(incoming, fault_rx).instrument(links_span));
             let (node, presences) = (node.clone(), TaskSet::default());
             let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
-            let presence_topics = Arc::new(Semaphore::new(node.config().limits.max_topics / 3));
             let leasing = tokio::sync::Mutex::default();
             let attachments = OnceLock::new();
             Ok(Arc::new(Self {
@@ -125,7 +121,6 @@ impl DriverHandle {
                 interests,
                 runtime,
                 presences,
-                presence_topics,
                 loading,
                 leasing,
                 attachments,

@@ -8,25 +8,23 @@
 //! | 1 | the tag's first 8 bytes | the sender has closed that session |
 //! | 2 | the tag's first 8 bytes, message | a session [message](crate::proto::sync::Message) |
 //!
-//! Version 1 closes the link on any other first byte, but ignores messages of unknown sessions. So
-//! later frames are messages of the session of eight zeros, and unknown ones are ignored:
+//! Any other first byte closes the link. The remaining frames are *extensions*: messages of the
+//! session of eight zeros, of which unknown ones are ignored:
 //!
 //! | first byte of the message | rest | meaning |
 //! |---|---|---|
-//! | 0 | version (1) | the first frame of a link |
+//! | 0 | version (1) | the first frame; a peer with a lower version gets no session |
 //! | 1 | tag (32) | the sender offers this space next, and may have forgotten an offer of it |
 //! | 2 | tag (32) | the answer: a copy of the offer that waits, if there is one |
 //! | 3 | the tag's first 8 bytes, message | presence |
-//! | 4 | another frame, [deflated](super::deflate) | sent only to version 2 or later |
-//! | 5 | the tag's first 8 bytes, a [pack](super::pack) | entries; sent only to version 3 or later |
+//! | 4 | another frame, [deflated](super::deflate) | that frame |
+//! | 5 | the tag's first 8 bytes, a [pack](super::pack) | entries |
 //!
 //! A tag is BLAKE3, context `aether 2026-11 space tag v1`, of the space's id, the sender's key and
 //! the receiver's key. Without the id, a node can neither compute a tag nor learn anything from
 //! one, and a tag made for one node is useless to another. This matters because anyone who learns
 //! the id of an open space can join it. An outsider of a private mesh isn't even sent the tags of
 //! spaces that it has no part in, so it can't count them.
-
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use aether_core::{Domain, PublicKey};
 use aether_mesh::{Clock, PeerId, Stream};
@@ -51,10 +49,8 @@ const MAX_FRAME: usize = 1 + 8 + MAX_MESSAGE;
 
 /// The version of the link protocol.
 pub(super) const VERSION: u8 = 3;
-/// The version that has recalls, presence and compression.
-pub(super) const EXTENDED_VERSION: u8 = 2;
 
-/// The start of every frame that version 1 doesn't know.
+/// The start of every extension frame.
 const EXTENSION: &[u8] = &[2, 0, 0, 0, 0, 0, 0, 0, 0];
 /// The byte after that in a compressed frame.
 const DEFLATED: u8 = 4;
@@ -149,13 +145,11 @@ pub(super) async fn run(stream: Stream, number: u64, events: mpsc::Sender<Event>
     if events.send(Event::Up { peer, number, frames }).await.is_err() {
         return;
     }
-    let peer_inflates = AtomicBool::new(false);
     let clock = Clock::start();
     let mut deflater = Deflater::new();
     let writing = writer.forward(unsent, |frame| {
         let plain = frame.encode();
-        if peer_inflates.load(Ordering::Relaxed)
-            && !matches!(frame, Frame::Entries(..))
+        if !matches!(frame, Frame::Entries(..))
             && let Some(deflated) = deflater.deflate(clock.now(), &plain)
         {
             return [EXTENSION, &[DEFLATED], &deflated].concat().into();
@@ -165,12 +159,8 @@ pub(super) async fn run(stream: Stream, number: u64, events: mpsc::Sender<Event>
     let reading = async {
         while let Ok(Some(bytes)) = reader.next().await {
             let Some(mut frame) = Frame::decode(bytes) else { return };
-            match &mut frame {
-                Frame::Version(version) => {
-                    peer_inflates.store(*version >= EXTENDED_VERSION, Ordering::Relaxed);
-                }
-                Frame::Entries(_, pack) => pack.verify().await,
-                _ => {}
+            if let Frame::Entries(_, pack) = &mut frame {
+                pack.verify().await;
             }
             // Backpressure: nothing is read while the driver is busy.
             if events.send(Event::Frame { peer, number, frame }).await.is_err() {
@@ -207,9 +197,9 @@ mod tests {
     }
 
     #[test]
-    fn later_frames_look_like_messages_of_no_session_to_version_1() {
+    fn extensions_round_trip_as_messages_of_the_zero_session() {
         let presence = |bytes: &'static [u8]| Frame::Presence([9; 8], bytes.into());
-        let later = [
+        let extensions = [
             Frame::Version(VERSION),
             Frame::Recall([7; 32]),
             Frame::Reminder([7; 32]),
@@ -217,7 +207,7 @@ mod tests {
             presence(b"here"),
             Frame::Message([0; 8], Bytes::from_static(b"a kind of the future")),
         ];
-        for frame in later {
+        for frame in extensions {
             let bytes = frame.encode();
             assert!(bytes.starts_with(&Frame::Message([0; 8], Bytes::new()).encode()));
             for len in 0..bytes.len() {

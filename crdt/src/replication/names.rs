@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use super::unlisted::UnlistedTemplates;
 use super::{Problem, ProblemKind};
-use crate::earlier::unlisted::UnlistedTemplates;
 use crate::log::proto::{directory::Record, entry::Collection};
 
 /// Maximum number of names that a space warns about.

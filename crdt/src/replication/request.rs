@@ -41,10 +41,6 @@ pub(crate) enum Request {
     List {
         reply: oneshot::Sender<Vec<SpaceShared>>,
     },
-    /// Returns a linked member of the mesh that runs an earlier release.
-    EarlierPeer {
-        reply: oneshot::Sender<Option<aether_mesh::PeerId>>,
-    },
     Edit {
         space: SpaceId,
         edits: Vec<Edit>,

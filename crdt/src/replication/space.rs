@@ -26,7 +26,7 @@ use crate::log::proto::{
 ///
 /// **Guarantees.** A write needs no coordination, and is visible and durable on this node once
 /// acknowledged. Reads use the local replica. Replicas with the same entries show the same state,
-/// regardless of arrival order and Byzantine writers ([`proto`](crate::proto)). Two connected
+/// regardless of arrival order and Byzantine writers. Two connected
 /// replicas converge a few seconds after the last write. Writes of different nodes aren't ordered:
 /// concurrent values of a key coexist.
 ///
@@ -163,6 +163,7 @@ impl Space {
     /// Returns a number that changes when the space is opened, and when its collections are
     /// rebuilt. While it stays the same, a [watch](crate::Map::watch) that resumes from an earlier
     /// position misses no change in silence.
+    #[doc(hidden)]
     pub fn epoch(&self) -> u64 {
         self.opened.epoch.load(Ordering::Relaxed)
     }
@@ -185,10 +186,6 @@ impl Space {
 
     pub(crate) fn presences(&self) -> &TaskSet<SpaceId> {
         &self.driver.presences
-    }
-
-    pub(crate) fn presence_topics(&self) -> Arc<Semaphore> {
-        Arc::clone(&self.driver.presence_topics)
     }
 
     pub(crate) fn node(&self) -> &aether_mesh::Node {

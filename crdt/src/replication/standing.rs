@@ -53,8 +53,6 @@ pub enum ProblemKind {
     Refused,
     /// This replica and a peer's stay different.
     Different,
-    /// A peer runs an older release.
-    OlderRelease,
     /// A wrong clock delays entries.
     Clock,
     /// Another node writes with this node's key.
@@ -72,7 +70,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// Returns the kind's permanent name, such as `older_release`.
+    /// Returns the kind's permanent name, such as `no_role`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Expelled => "expelled",
@@ -81,7 +79,6 @@ impl ProblemKind {
             Self::Denied => "denied",
             Self::Refused => "refused",
             Self::Different => "different",
-            Self::OlderRelease => "older_release",
             Self::Clock => "clock",
             Self::DuplicateKey => "duplicate_key",
             Self::Limit => "limit",
@@ -94,7 +91,7 @@ impl ProblemKind {
 
     /// Whether someone should act. The other kinds also occur in a space that works as intended.
     pub const fn is_warning(self) -> bool {
-        !matches!(self, Self::Demoted | Self::NoRole | Self::OlderRelease | Self::Keeper)
+        !matches!(self, Self::Demoted | Self::NoRole | Self::Keeper)
     }
 }
 

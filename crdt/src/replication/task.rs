@@ -12,7 +12,6 @@ mod import;
 mod interests;
 mod limits;
 mod list;
-mod marks;
 mod opening;
 mod partitions;
 mod peers;
@@ -45,10 +44,8 @@ use self::{
     standing::Observers,
 };
 pub(crate) use self::{
-    interests::subject_of,
-    opening::owner_key,
-    partitions::PartitionRequest,
-    presence::{PresenceRequest, is_visible},
+    interests::subject_of, opening::owner_key, partitions::PartitionRequest,
+    presence::PresenceRequest,
 };
 pub use self::{
     opening::StartError,
@@ -112,8 +109,6 @@ struct OpenSpace {
     presence: Option<presence::Listening>,
     search: interests::Search,
     sharing: sharing::Sharing,
-    /// Whether the data folder says that the space has keeps or checkpoints.
-    is_marked: bool,
 }
 
 /// The changes of one commit, in flight or still being batched.
@@ -141,8 +136,6 @@ pub(crate) struct Driver {
     spaces: BTreeMap<SpaceId, OpenSpace>,
     removals: SpaceRemovals,
     links: BTreeMap<PeerId, Link>,
-    /// When links to older peers were last replaced because their offers were ambiguous.
-    relinked: BTreeMap<PeerId, Time>,
     congested: Congested,
     /// Without a mesh, as in some tests, there are none.
     pub(super) interests: Option<Interests>,
@@ -150,8 +143,6 @@ pub(crate) struct Driver {
     pub(super) private_mesh: Option<Node>,
     /// When to look for new participants among the linked outsiders, if there are any.
     outsiders_due: Option<Time>,
-    /// The node's data folder, if it has one.
-    pub(super) data: Option<std::path::PathBuf>,
     observers: Observers,
     pending: Commit,
     /// Number of edits waiting to be drafted, in all spaces.
@@ -390,7 +381,6 @@ impl Driver {
         changes: &crate::log::proto::rows::Changes,
         own: Vec<EntryId>,
     ) {
-        self.mark_keeps(space);
         let Some(open) = self.spaces.get(&space) else { return };
         let feeds = open.replica.book().catalog().feeds();
         let known = open.opened.feeds.len();

@@ -40,7 +40,7 @@ const MAX_MESH_NAME: usize = 24;
 /// | 1 + 32 + 16 | if it carries an invite: the role, the inviting node's key, and the secret |
 /// | 4 | the first bytes of BLAKE3, context `aether 2026-11 space ticket v1`, of all before |
 ///
-/// Earlier releases ignore the fields at the end that they don't know.
+/// Unknown fields at the end are ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     genesis: Genesis,
@@ -135,7 +135,7 @@ impl Ticket {
     }
 
     /// Checks that the ticket wasn't made in another mesh, whose nodes this one can't reach.
-    /// Tickets from earlier releases don't name their mesh, and pass.
+    /// A ticket that doesn't name its mesh passes.
     ///
     /// # Errors
     /// [`TicketError::Mesh`].
@@ -330,10 +330,8 @@ mod tests {
         assert_eq!(long.mesh.map(|mesh| mesh.name().to_owned()), Some("ä".repeat(12)));
     }
 
-    /// A ticket that names its mesh starts with the same bytes as a ticket of an earlier release,
-    /// which doesn't.
     #[test]
-    fn earlier_releases_read_tickets_that_name_their_mesh() {
+    fn naming_the_mesh_only_appends_to_a_ticket() {
         let mesh = access::Genesis::open("home").unwrap();
         let decode = |text: String| {
             let text = text[PREFIX.len()..].to_ascii_uppercase();
@@ -342,7 +340,7 @@ mod tests {
         let (new, old) =
             (decode(ticket().of_mesh(&mesh).to_string()), decode(ticket().to_string()));
         let front = old.len() - 4;
-        assert_eq!(new[..front], old[..front], "they stop there, and ask for no end");
+        assert_eq!(new[..front], old[..front]);
         assert_eq!(CHECK.hash(&new[..new.len() - 4]).as_bytes()[..4], new[new.len() - 4..]);
     }
 

@@ -136,7 +136,7 @@ pub enum ImportError {
 
 impl Space {
     /// Writes an archive of everything synced so far, for [`Spaces::import`], and reports progress.
-    /// [The format](crate::proto::archive) is stable. The space accepts writes during the export,
+    /// The format is stable. The space accepts writes during the export,
     /// but they aren't included. The content of attachments is included if this node has it.
     ///
     /// Reads each entry once, on a blocking thread, with one entry in memory at a time. The writer

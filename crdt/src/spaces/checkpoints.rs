@@ -10,7 +10,6 @@ use std::{
 };
 
 use aether_core::SecretKey;
-use aether_mesh::{PeerId, identity::peer_id};
 use aether_store::ReadError;
 use aether_task::Spawn as _;
 use futures::future::BoxFuture;
@@ -80,8 +79,7 @@ impl Space {
     /// In the space of a partitioned map, this lets the members make them for the partitions.
     ///
     /// # Errors
-    /// This node isn't an owner, a node of an [earlier release](CompactError::EarlierRelease) is
-    /// around, or the disk fails.
+    /// This node isn't an owner, or the disk fails.
     pub async fn checkpoint(&self) -> Result<(), CompactError> {
         self.run_checkpoint().await
     }
@@ -114,9 +112,6 @@ impl Space {
     fn run_checkpoint(&self) -> BoxFuture<'_, Result<(), CompactError>> {
         Box::pin(async {
             let owner = self.as_any_owner().await?;
-            if let Some(peer) = self.earlier_node().await {
-                return Err(CompactError::EarlierRelease(peer));
-            }
             self.enable_checkpoints().await;
             if self.is_partitioned() {
                 partitioned::share_owner_key(self).await?;
@@ -162,18 +157,6 @@ impl Space {
             replica.share_ownership(now, key);
         });
         shared.await;
-    }
-
-    /// Returns a node that couldn't follow a checkpoint: a member of the space, or before its first
-    /// checkpoint, any node of the mesh.
-    pub(super) async fn earlier_node(&self) -> Option<PeerId> {
-        let found = self
-            .visit(|replica, now| (replica.older_member(now), replica.book().has_checkpoints()));
-        match found.await? {
-            (Some(member), _) => Some(peer_id(&member)),
-            (None, true) => None,
-            (None, false) => self.request(|_, reply| Request::EarlierPeer { reply }).await?,
-        }
     }
 
     /// Signs a checkpoint that spares nothing.
@@ -229,13 +212,11 @@ impl Space {
         *self.small_survey() = None;
         let paying = self.visit(|replica, now| {
             replica.note_selection(now, &selection);
-            replica.should_sign(now, &selection).then_some(selection)
+            replica.should_sign(&selection).then_some(selection)
         });
         match paying.await.flatten() {
-            Some(selection) if self.earlier_node().await.is_none() => {
-                Ok(self.sign(selection).await?)
-            }
-            _ => Ok(()),
+            Some(selection) => Ok(self.sign(selection).await?),
+            None => Ok(()),
         }
     }
 }

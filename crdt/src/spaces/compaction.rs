@@ -66,12 +66,6 @@ pub enum CompactError {
          sync with another member first, or, if no other node has the space, compact again"
     )]
     Restored,
-    /// This node runs an earlier release, and so couldn't follow a checkpoint.
-    #[error(
-        "node {0} runs an earlier release, which can't join a space that has checkpoints: upgrade \
-         it first, or if it is gone for good, expel it or wait 30 days"
-    )]
-    EarlierRelease(aether_mesh::PeerId),
 }
 
 impl Space {
@@ -83,7 +77,7 @@ impl Space {
     ///
     /// Live values that share an entry with dead ones are written again, so they then have this
     /// node as their author, and watchers are told of their keys. Writes that this node hasn't seen
-    /// yet still prevail. [`compact`] has the rules. In a [shared](crate::Spaces::open_shared)
+    /// yet still prevail. In a [shared](crate::Spaces::open_shared)
     /// space, such entries stay whole. A space with [checkpoints](Self::checkpoint) gets one.
     ///
     /// The compaction is recorded durably on this node when the call returns. Payloads are then
@@ -174,7 +168,7 @@ impl Space {
         }
         self.write(|replica, now, token| replica.handle(now, Input::Discard { token, runs }))
             .await?;
-        if uses_checkpoints && self.earlier_node().await.is_none() {
+        if uses_checkpoints {
             self.sign_checkpoint().await?;
         }
         Ok(())

@@ -52,7 +52,7 @@ impl Network {
             let disk = Memory::new();
             let opened =
                 Replica::open(Config::default(), genesis.clone(), keys, [node; 32], disk, None);
-            let mut replica = opened.unwrap().keeping();
+            let mut replica = opened.unwrap();
             replica.handle(Time::ZERO, Input::Wall(Wall::from_millis(1_800_000_000_000)));
             (key(node).public(), replica)
         };

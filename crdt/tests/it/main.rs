@@ -37,7 +37,6 @@ mod past;
 mod presence;
 #[cfg(feature = "net")]
 mod private;
-mod released;
 #[cfg(feature = "net")]
 mod removal;
 mod script;

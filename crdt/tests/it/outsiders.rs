@@ -316,8 +316,8 @@ async fn an_outsider_is_offered_only_the_space_that_it_shows() {
     let host = ada.node.secret_key().public();
     ada.spaces.create_as("later", Mode::Open).await.unwrap();
 
-    // It claims version 2 of the protocol, which has no checkpoints.
-    link.send(2, &[0, 0, 0, 0, 0, 0, 0, 0, 0, 2]).await;
+    // The first frame states the version.
+    link.send(2, &[0, 0, 0, 0, 0, 0, 0, 0, 0, 3]).await;
     link.send(0, &tag(&ada.space("large").await, &me, &host)).await;
     link.send(0, &tag(&shared, &me, &host)).await;
     // Ending the session makes the host offer again, after all that it had to say.
@@ -326,8 +326,6 @@ async fn an_outsider_is_offered_only_the_space_that_it_shows() {
         assert_eq!(link.next_offer().await, tag(&shared, &host, &me));
     }
     assert_eq!(ada.share(&shared).peers(), [], "the id gives no role");
-    // An outsider's release holds up no other space.
-    ada.space("other").await.checkpoint().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

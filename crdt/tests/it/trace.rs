@@ -213,16 +213,21 @@ impl World {
                     let persisted = Input::Persisted { generation };
                     self.nodes[node].replica.handle(self.now, persisted);
                 }
-                Output::Send { to, message } => {
-                    let to = self.nodes.iter().position(|other| other.key == to).unwrap();
-                    if self.linked.contains(&(node, to)) {
-                        self.queue.push_back((node, to, message.encode()));
-                    }
-                }
+                Output::Send { to, message } => self.send(node, to, message.encode()),
                 Output::Close { fault, .. } => assert_eq!(fault, None, "nobody lies"),
                 Output::Refused { why, .. } => panic!("{why}"),
                 _ => {}
             }
+        }
+        while let Some((to, notice)) = self.nodes[node].replica.poll_notice() {
+            self.send(node, to, notice);
+        }
+    }
+
+    fn send(&mut self, from: usize, to: PublicKey, bytes: Vec<u8>) {
+        let to = self.nodes.iter().position(|other| other.key == to).unwrap();
+        if self.linked.contains(&(from, to)) {
+            self.queue.push_back((from, to, bytes));
         }
     }
 

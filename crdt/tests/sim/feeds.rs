@@ -152,9 +152,11 @@ impl Subject for SpaceSim {
         let is_owners = at.node == NodeId(0) && is_owned;
         let keys = Keys { own: key, owner: is_owners.then(owner) };
         let replica = Replica::open(Config::default(), genesis, keys, boot.seed, rows, own);
-        let replica = replica.expect("rows in memory are read");
-        // Some runs of a node behave like the release that sends without being asked.
-        let replica = if boot.seed[0] < 48 { replica } else { replica.asking() };
+        let mut replica = replica.expect("rows in memory are read");
+        if boot.seed[0] < 128 {
+            // The node takes its disk for a restored copy, and signs no keeps until it has synced.
+            replica.note_restored();
+        }
         Mixed::Honest(Box::new(Host::new(replica, public, at.now, Self::wall(at))))
     }
 
@@ -257,7 +259,8 @@ impl Subject for SpaceSim {
                 }
                 Ok(Some(Message::Credential { .. })) => "credential".into(),
                 Ok(Some(Message::Early { clock })) => format!("early by {clock}"),
-                Ok(None) | Err(_) => "nonsense".into(),
+                Ok(None) => "notice".into(),
+                Err(_) => "nonsense".into(),
             },
         };
         format!("{stream}: {what}")

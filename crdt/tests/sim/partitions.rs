@@ -100,8 +100,7 @@ impl MapSim {
         });
         let rows: Rows = disk.into_iter().filter(|(key, _)| *key != OWN).collect();
         let (genesis, public) = (place.genesis(&self.genesis), key.public());
-        let replica = Replica::open(Config::default(), genesis, key.into(), seed, rows, own)
-            .map(Replica::asking);
+        let replica = Replica::open(Config::default(), genesis, key.into(), seed, rows, own);
         let replica = replica.expect("rows in memory are read");
         Host::new(replica, public, at.now, Self::wall(at))
     }

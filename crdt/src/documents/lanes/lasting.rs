@@ -20,9 +20,8 @@ const PASS: Domain = Domain::new("aether 2027-01 lane pass v1");
 /// A lane whose changes never have to be rewritten. See [`Space::lease_lasting_lane`] and
 /// [`LastingLane::free_prefix`].
 ///
-/// Changes in a free lane, or in one from an earlier feed, are
-/// [detached](crate::proto::document::change::detached). Nodes of release 0.1.0 forward those, but
-/// hide them and all that builds on them until they are upgraded.
+/// Changes in a free lane, or in one from an earlier feed, are *detached*: each names its lane,
+/// since that doesn't follow from the feed that carries it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastingLane {
     bytes: Vec<u8>,
@@ -69,6 +68,7 @@ impl Space {
     ///
     /// # Errors
     /// This node can't write to the space, or its feed has leased 96 such lanes.
+    #[doc(hidden)]
     pub async fn lease_lasting_lane(
         &self,
         holder: &str,
@@ -84,6 +84,7 @@ impl Space {
     ///
     /// # Errors
     /// It isn't.
+    #[doc(hidden)]
     pub fn lasting_lane(
         &self,
         bytes: Vec<u8>,

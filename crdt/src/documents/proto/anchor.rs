@@ -36,7 +36,7 @@ pub enum Bias {
     After,
 }
 
-/// A position in a list or text. See the [module](self).
+/// A position in a list or text. It moves with its element, and stays in place if that is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Anchor {
     object: ObjId,

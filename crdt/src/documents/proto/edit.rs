@@ -86,7 +86,10 @@ pub struct Edited {
     pub(super) inverse: Vec<Inverse>,
 }
 
-/// Write access to a document. See the [module](self).
+/// Write access to a document.
+///
+/// An edit is atomic: if its closure fails, nothing changes. Its writes are visible immediately.
+/// Writes that other replicas would reject fail with an [`EditError`].
 #[derive(Debug)]
 pub struct Edit<'a> {
     body: &'a mut Body,

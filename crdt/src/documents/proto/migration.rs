@@ -102,7 +102,8 @@ impl Eq for Fields {}
 
 impl Template {
     /// Adds the fields of a newer version of the type, at any depth, with the values in `defaults`.
-    /// The template still opens the same documents. See [migrations](super::migration).
+    /// The template still opens the same documents. A field that a document lacks reads as its
+    /// default, and isn't written until it is modified.
     ///
     /// The default of a list, text, map or counter must be the same in all versions. If several
     /// migrations have a field, the first one counts. Texts must be this crate's

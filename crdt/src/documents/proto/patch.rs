@@ -82,7 +82,6 @@ pub enum PatchAction {
 /// A patch doesn't match the content it is applied to: it was computed for other content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the patch does not match the content it is applied to")]
-#[doc(alias = "Misfit")]
 pub struct PatchMismatch;
 
 impl Content {
@@ -183,5 +182,3 @@ fn in_text(text: &mut String, action: &PatchAction, unit: TextUnit) -> Result<()
     }
     Ok(())
 }
-
-pub use crate::earlier::documents_patch::*;

@@ -55,7 +55,6 @@ pub const MAX_DEPTH: u32 = 64;
 /// violated rule. Operations are indexed from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[doc(alias = "Why")]
 pub enum VoidReason {
     /// A dependency isn't a valid change of this document, or isn't in the causal past of the log
     /// entry that carries this change.
@@ -333,5 +332,3 @@ fn is_allowed(row: &Row<'_>, kind: Kind) -> bool {
         (Kind::Text, _) => false,
     }
 }
-
-pub use crate::earlier::documents_rules::*;

@@ -450,5 +450,3 @@ impl Document {
         }
     }
 }
-
-pub use crate::earlier::documents_state::*;

@@ -22,7 +22,10 @@ pub const ACTOR: ActorId = ActorId([0; 16]);
 /// The key of the text in the [text template](Template::text).
 pub const TEXT: &str = "text";
 
-/// The initial content of a document. See the [module](self).
+/// The initial content of a document, which is part of its identity.
+///
+/// Every replica derives the same objects from it. Later versions of an application keep the
+/// template, and add fields with [`migrate`](Self::migrate).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Template {
     change: Option<(ChangeHash, Vec<u8>)>,
@@ -63,7 +66,7 @@ impl Template {
         }
     }
 
-    /// Creates a template from its first change, which another Automerge wrote as [`ACTOR`].
+    /// Creates a template from its first change, which another Automerge wrote as the actor 0.
     ///
     /// # Errors
     /// The change is invalid, has dependencies, or has another actor.

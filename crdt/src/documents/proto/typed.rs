@@ -44,23 +44,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # Writing and merging
-//!
-//! Only differences are written, through an [`Edit`] with its usual checks:
-//!
-//! | in the type | in the document | result of concurrent writes |
-//! |---|---|---|
-//! | a struct, a map with string keys | a map | merged field by field; fields unknown to the type are left unchanged |
-//! | a `Vec` of a type with a `#[key]` | a list | merged: items are matched by key, and merge field by field |
-//! | a `Vec` of a type without | a list | items are matched by index, so inserting one overwrites all after it. Give them keys |
-//! | [`MovableList`] | a list of ranks and values | merged: items merge field by field, also while they are moved |
-//! | [`Text`] | a text | merged character by character |
-//! | [`Counter`] | a counter | the sum |
-//! | any other value, including `String` | a value | one wins; the other is retained as a [conflict](View::conflicts) until the field is written again |
-//!
-//! A `Vec` has no move: an item that changes its place is deleted and recreated, so concurrent
-//! writes to it are lost. Use a [`MovableList`] for what users reorder. All items of a `Vec`
-//! between the first and last difference are compared pairwise.
+//! [`document`](crate::document#writing-and-merging) says how such values merge.
 //!
 //! A document's [`update`](super::state::Document::update) does more than reading and reconciling.
 //! It applies [migrations](super::migration), writes no default that wasn't modified, and moves the
@@ -137,7 +121,7 @@ impl From<TypedError> for EditError {
 }
 
 impl View<'_> {
-    /// Reads the document as a typed value. See the [module](self).
+    /// Reads the document as a typed value. See [`document`](crate::document).
     ///
     /// # Errors
     /// The document doesn't match the type, or can't be read.
@@ -146,7 +130,7 @@ impl View<'_> {
     }
 
     /// Reads the document as a typed value, with the defaults of a template's
-    /// [migrations](super::migration) for the fields that it lacks.
+    /// [migrations](crate::document::Template::migrate) for the fields that it lacks.
     ///
     /// # Errors
     /// The document doesn't match the type, or can't be read.
@@ -182,7 +166,7 @@ impl Edit<'_> {
         Ok(self.view()?.hydrate()?)
     }
 
-    /// Updates the document to match a value. See the [module](self).
+    /// Updates the document to match a value. See [`document`](crate::document).
     ///
     /// # Errors
     /// The value isn't a struct or map, or an underlying [`Edit`] write fails.
@@ -262,5 +246,3 @@ impl<'a, 'b> Doc<&'a mut Edit<'b>> {
         }
     }
 }
-
-pub use crate::earlier::documents_typed::*;

@@ -476,5 +476,3 @@ pub enum ModeError {
     #[error("spaces whose membership is managed by a group are not supported yet")]
     Group,
 }
-
-pub use crate::earlier::log_access::*;

@@ -48,9 +48,7 @@
 //! goes at the end, after the first header (the credential) of any cited feed that has no entries
 //! left. Two replicas with the same entries may write them in different orders.
 //!
-//! Pages come before all other records, so a release that doesn't know them imports nothing.
-//! Pieces come after all other records, file by file. A release that doesn't know them has imported
-//! all entries when it stops at the first piece.
+//! Pages come before all other records. Pieces come after all other records, file by file.
 //!
 //! If a removal pins a third branch of a forked feed, that branch can't be imported this way, and
 //! is fetched from peers.

@@ -214,9 +214,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// A rule: A1 to A10 of this [module](self), B1 to B9 of [`rules`].
-///
-/// [`rules`]: crate::proto::document::rules
+/// A rule for changes: A1 to A10 are about their format, and B1 to B9 about their causal past.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "the rules are described in the module docs")]
 pub enum Rule {
@@ -245,7 +243,7 @@ pub enum Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// More than [`MAX_CHUNK`] bytes.
+    /// The change has too many bytes.
     #[error("change too large: the limit is {MAX_CHUNK} bytes")]
     TooLarge,
     /// The first four bytes aren't Automerge's magic number.

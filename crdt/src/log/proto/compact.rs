@@ -40,7 +40,7 @@
 //! [`Origin`]. It can't restate another feed's counter total, a value that has lost a conflict,
 //! one that conflicts with its own, or the record of an attachment.
 //!
-//! A restatement is an ordinary write, so replicas of every release agree on its effect. But it
+//! A restatement is an ordinary write, so all replicas agree on its effect. But it
 //! must not undo a write that the owner hadn't seen. A restated value therefore *yields* to
 //!
 //! 1. an operation that removes or follows the original, and
@@ -347,8 +347,6 @@ impl DeadRuns {
         }
     }
 }
-
-pub use crate::earlier::log_compact::*;
 
 #[cfg(test)]
 mod tests;

@@ -121,7 +121,5 @@ impl Entry {
     }
 }
 
-pub use crate::earlier::log_entry::*;
-
 #[cfg(test)]
 mod tests;

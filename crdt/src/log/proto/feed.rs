@@ -265,5 +265,3 @@ impl Feed {
         evicted
     }
 }
-
-pub use crate::earlier::log_feed::*;

@@ -124,8 +124,6 @@ impl CitationQueue {
     }
 }
 
-pub use crate::earlier::log_frontier::*;
-
 #[cfg(test)]
 mod tests {
     use aether_core::{Hash, PublicKey};

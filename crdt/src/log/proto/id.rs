@@ -112,12 +112,14 @@ impl EntryId {
     pub const LEN: usize = FeedId::LEN + 8 + Hash::LEN;
 
     /// Returns the short hash that distinguishes this entry from others with the same number.
+    #[doc(hidden)]
     pub fn tag(&self) -> Tag {
         Tag::of(&self.hash)
     }
 
     /// Returns the id (dot) of one of the entry's operations. `index` is the operation's zero-based
     /// index in the whole entry.
+    #[doc(hidden)]
     pub fn dot(&self, index: u32) -> Dot {
         Dot { feed: self.feed, number: self.number, tag: self.tag(), index }
     }

@@ -124,7 +124,5 @@ impl Rows for BTreeMap<Vec<u8>, Vec<u8>> {
     }
 }
 
-pub use crate::earlier::log_rows::*;
-
 #[cfg(test)]
 mod tests;

@@ -42,6 +42,7 @@ use std::{collections::BTreeSet, ops::Range};
 
 use aether_core::PublicKey;
 
+pub(crate) use self::revocation::unpack as unpack_staged;
 pub(super) use self::traces::is_reissued_as;
 pub use self::{
     catalog::{Catalog, FeedRecord},
@@ -692,8 +693,6 @@ fn node(header: &Header) -> Node {
     let parent = header.parent().map_or(Tip::ROOT.hash, |parent| parent.hash);
     Node { number: header.number(), hash: header.hash(), parent }
 }
-
-pub use crate::earlier::log_store::*;
 
 #[cfg(test)]
 mod tests;

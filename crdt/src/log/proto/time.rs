@@ -103,6 +103,7 @@ impl Hybrid {
     /// Whether the timestamp came from its author's wall clock, rather than from the later
     /// timestamp of a parent or cited entry. This is reliable for an honest author, unless
     /// [`MAX_LEAD`] capped the timestamp.
+    #[doc(hidden)]
     pub const fn is_by_wall(self) -> bool {
         self.0 & 0xffff == 0
     }

@@ -29,7 +29,6 @@ pub const MAX_PAGE_KEYS: usize = 1024;
 /// A request to another node. Encoded as a CBOR array that starts with the variant number.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
-#[doc(alias = "Ask")]
 pub enum MapRequest {
     /// Writes to the receiver's copy. The response is sent once enough owners hold the write.
     #[n(0)]
@@ -99,7 +98,6 @@ pub enum MapRequest {
 /// A node's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
-#[doc(alias = "Said")]
 pub enum MapResponse {
     /// The responder can't serve the request; another node may.
     #[n(0)]
@@ -401,5 +399,3 @@ pub fn named(peer: &ByteArray<32>) -> PublicKey {
 fn check_len(len: usize, max: usize) -> Result<(), WireError> {
     if len > max { Err(WireError::TooLong { len, max }) } else { Ok(()) }
 }
-
-pub use crate::earlier::partitioned_message::*;

@@ -109,7 +109,6 @@ pub enum PartitioningError {
 
 /// The status of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(alias = "Standing")]
 pub enum MemberStatus {
     /// The member owns partitions.
     Joined,
@@ -298,5 +297,3 @@ pub enum Level {
     /// All owners.
     All,
 }
-
-pub use crate::earlier::partitioned_placement::*;

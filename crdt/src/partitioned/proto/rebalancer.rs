@@ -581,5 +581,3 @@ impl Protocol for Rebalancer {
         due.min()
     }
 }
-
-pub use crate::earlier::partitioned_rebalancer::*;

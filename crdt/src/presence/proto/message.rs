@@ -11,7 +11,7 @@ const VERSION: u8 = 1;
 /// A message with all of an author's values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// Whether the sender requests the other nodes' values.
+    /// The flag in the second byte, which has no effect.
     pub asks: bool,
     /// The values, by name.
     pub values: BTreeMap<String, Vec<u8>>,

@@ -19,10 +19,6 @@ fn author(number: u64) -> PublicKey {
     PublicKey::from_bytes(bytes)
 }
 
-fn presence() -> Presence {
-    Presence::new(Config::default(), [7; 32])
-}
-
 fn set(name: &str, value: &str) -> Input {
     Input::Set { name: name.into(), value: value.into(), lasts: None }
 }
@@ -32,24 +28,17 @@ fn message(values: &[(&str, &str)]) -> Vec<u8> {
     Message { asks: false, values: values.collect() }.encode()
 }
 
-fn heard(by: u64, incarnation: u64, number: u64, values: &[(&str, &str)]) -> Input {
-    let bytes = message(values);
-    Input::Heard(IncomingMessage {
-        author: author(by),
-        life: incarnation,
-        number,
-        counts: true,
-        bytes,
-    })
+fn received(by: u64, values: &[(&str, &str)]) -> Input {
+    Input::Received { author: author(by), bytes: message(values) }
 }
 
 fn outputs(presence: &mut Presence) -> Vec<Output> {
     std::iter::from_fn(|| presence.poll_output()).collect()
 }
 
-fn said(presence: &mut Presence) -> Vec<Message> {
+fn sent(presence: &mut Presence) -> Vec<Message> {
     let say = |output| match output {
-        Output::Say(bytes) => Some(Message::decode(&bytes).unwrap()),
+        Output::Send(bytes) => Some(Message::decode(&bytes).unwrap()),
         Output::Changed { .. } => None,
     };
     outputs(presence).into_iter().filter_map(say).collect()
@@ -74,55 +63,41 @@ fn run_until(presence: &mut Presence, until: Time) -> Vec<(Time, Output)> {
 }
 
 #[test]
-fn what_is_set_is_said_once_somebody_listens_and_again_at_each_beat() {
-    let mut one = presence();
+fn a_value_is_sent_once() {
+    let mut one = Presence::default();
     one.handle(at(0), set("cursor", "3"));
-    assert!(run_until(&mut one, at(100)).is_empty(), "nobody listens");
-    one.handle(at(100), Input::Reaches(true));
-    let first = said(&mut one);
-    assert_eq!(first.len(), 1);
-    assert!(first[0].asks);
-    assert_eq!(first[0].values, [("cursor".to_owned(), b"3".to_vec())].into());
-    let beats = run_until(&mut one, at(160));
-    let times: Vec<_> = beats.iter().map(|(time, _)| *time).collect();
-    assert_eq!(times, [at(115), at(130), at(145), at(160)]);
-    assert!(beats.iter().all(|(_, output)| *output == Output::Say(message(&[("cursor", "3")]))));
+    assert_eq!(outputs(&mut one), [Output::Send(message(&[("cursor", "3")]))]);
+    assert_eq!(one.poll_timeout(), None);
 }
 
 #[test]
 fn changes_in_quick_succession_are_one_message() {
-    let mut one = presence();
-    one.handle(at(0), Input::Reaches(true));
-    said(&mut one);
+    let mut one = Presence::default();
     for number in 0..40 {
         one.handle(at(1) + Duration::from_millis(number), set("cursor", &number.to_string()));
     }
     one.handle(at(1) + Duration::from_millis(60), Input::Timeout);
     let values: Vec<_> =
-        said(&mut one).into_iter().map(|said| said.values["cursor"].clone()).collect();
+        sent(&mut one).into_iter().map(|sent| sent.values["cursor"].clone()).collect();
     assert_eq!(values, [b"0".to_vec(), b"39".to_vec()]);
     one.handle(at(2), set("cursor", "39"));
-    assert!(said(&mut one).is_empty(), "it is the same");
+    assert!(sent(&mut one).is_empty(), "it is the same");
 }
 
 #[test]
-fn what_is_cleared_is_said_to_be_gone_once_and_then_there_is_silence() {
-    let mut one = presence();
-    one.handle(at(0), Input::Reaches(true));
+fn clearing_a_value_sends_one_message() {
+    let mut one = Presence::default();
     one.handle(at(1), set("cursor", "3"));
-    assert!(one.farewell().is_some());
-    said(&mut one);
+    sent(&mut one);
     one.handle(at(2), Input::Clear { name: "cursor".into() });
-    assert_eq!(said(&mut one), [Message::default()]);
-    assert_eq!(one.farewell(), None);
+    assert_eq!(sent(&mut one), [Message::default()]);
     assert!(run_until(&mut one, at(1_000)).is_empty());
     assert_eq!(one.poll_timeout(), None);
 }
 
 #[test]
-fn what_lasts_for_a_while_ends_unless_it_is_renewed() {
-    let mut one = presence();
-    one.handle(at(0), Input::Reaches(true));
+fn a_value_with_a_lifetime_expires_unless_it_is_renewed() {
+    let mut one = Presence::default();
     let lasts = Some(10 * SECOND);
     let set = |value: &str| Input::Set { name: "n".into(), value: value.into(), lasts };
     one.handle(at(1), set("x"));
@@ -131,98 +106,58 @@ fn what_lasts_for_a_while_ends_unless_it_is_renewed() {
     assert!(run_until(&mut one, at(12)).is_empty());
     assert_eq!(one.own("n"), Some(&b"x"[..]));
     let rest = run_until(&mut one, at(60));
-    assert_eq!(rest.last(), Some(&(at(19), Output::Say(message(&[])))));
+    assert_eq!(rest.last(), Some(&(at(19), Output::Send(message(&[])))));
     assert_eq!(one.own("n"), None);
 }
 
 #[test]
-fn the_newest_message_of_an_author_is_shown() {
-    let mut one = presence();
-    one.handle(at(0), heard(1, 5, 2, &[("a", "1"), ("b", "2")]));
+fn the_last_message_of_each_author_is_shown() {
+    let mut one = Presence::default();
+    one.handle(at(0), received(1, &[("a", "1"), ("b", "2")]));
     assert_eq!(outputs(&mut one), [changed(1, "a", Some("1")), changed(1, "b", Some("2"))]);
-    one.handle(at(0), heard(1, 5, 1, &[("a", "old")]));
-    one.handle(at(0), heard(1, 5, 2, &[("a", "old")]));
-    one.handle(at(0), heard(1, 4, 9, &[("a", "old")]));
-    assert!(outputs(&mut one).is_empty());
-    one.handle(at(1), heard(1, 5, 3, &[("b", "3")]));
+    one.handle(at(1), received(1, &[("b", "3")]));
     assert_eq!(outputs(&mut one), [changed(1, "a", None), changed(1, "b", Some("3"))]);
-    one.handle(at(1), heard(1, 6, 1, &[("b", "3")]));
+    one.handle(at(1), received(1, &[("b", "3")]));
     assert!(outputs(&mut one).is_empty(), "it is the same");
-    one.handle(at(2), heard(2, 1, 1, &[("b", "x")]));
+    one.handle(at(2), received(2, &[("b", "x")]));
     let all: Vec<_> = one.others("b").collect();
     assert_eq!(all, [(author(1), &b"3"[..]), (author(2), &b"x"[..])]);
 }
 
 #[test]
-fn who_falls_silent_is_forgotten_and_who_goes_is_not_brought_back() {
-    let mut one = presence();
-    one.handle(at(0), heard(1, 1, 1, &[("a", "1")]));
-    one.handle(at(30), heard(1, 1, 2, &[("a", "1")]));
-    one.handle(at(31), heard(2, 1, 1, &[("a", "2")]));
-    outputs(&mut one);
-    one.handle(at(40), heard(2, 1, 2, &[]));
-    assert_eq!(outputs(&mut one), [changed(2, "a", None)]);
-    one.handle(at(41), heard(2, 1, 1, &[("a", "2")]));
-    assert!(outputs(&mut one).is_empty());
-    assert_eq!(run_until(&mut one, at(200)), [(at(75), changed(1, "a", None))]);
-    assert!(one.is_empty());
-}
-
-#[test]
-fn who_does_not_count_is_not_shown() {
-    let mut one = presence();
-    one.handle(at(0), heard(1, 1, 1, &[("a", "1")]));
-    outputs(&mut one);
-    let bytes = message(&[("a", "2")]);
-    let heard = |by| {
-        let bytes = bytes.clone();
-        IncomingMessage { author: author(by), life: 1, number: 2, counts: false, bytes }
-    };
-    one.handle(at(1), Input::Heard(heard(2)));
-    assert!(outputs(&mut one).is_empty());
-    one.handle(at(1), Input::Heard(heard(1)));
-    assert_eq!(outputs(&mut one), [changed(1, "a", None)]);
-    assert!(one.is_empty());
-}
-
-#[test]
-fn however_many_ask_they_are_answered_once_and_soon() {
-    let mut one = presence();
-    one.handle(at(0), Input::Reaches(true));
-    one.handle(at(1), set("a", "1"));
-    outputs(&mut one);
-    let asks = Message { asks: true, ..Message::default() }.encode();
-    for by in 0..1_000 {
-        let bytes = asks.clone();
-        let heard = IncomingMessage { author: author(by), life: 1, number: 1, counts: true, bytes };
-        one.handle(at(5), Input::Heard(heard));
+fn values_stay_until_their_author_leaves_or_sends_a_malformed_message() {
+    let malformed = Input::Received { author: author(1), bytes: vec![9] };
+    for end in [Input::Gone { author: author(1) }, malformed] {
+        let mut one = Presence::default();
+        one.handle(at(0), received(1, &[("a", "1")]));
+        outputs(&mut one);
+        assert_eq!(one.poll_timeout(), None);
+        one.handle(at(3_600), end);
+        assert_eq!(outputs(&mut one), [changed(1, "a", None)]);
+        assert_eq!(one.others("a").count(), 0);
     }
-    assert!(outputs(&mut one).is_empty());
-    let answers = run_until(&mut one, at(8));
-    assert_eq!(answers.len(), 1);
-    assert!(answers[0].0 < at(6));
-    assert!(one.is_empty(), "who only asks takes no room");
 }
 
 #[test]
 fn invented_authors_fill_the_capacity_and_displace_nobody() {
-    let mut one = presence();
-    one.handle(at(0), heard(1_000_000, 1, 1, &[("a", "honest")]));
+    let mut one = Presence::default();
+    one.handle(at(0), received(1_000_000, &[("a", "honest")]));
     for by in 0..10_000 {
-        one.handle(at(1), heard(by, 1, 1, &[("a", "x")]));
+        one.handle(at(1), received(by, &[("a", "x")]));
     }
-    assert_eq!(one.len(), MAX_AUTHORS);
+    assert_eq!(one.others("a").count(), MAX_AUTHORS);
     assert!(one.others("a").any(|(_, value)| value == b"honest"));
     outputs(&mut one);
-    one.handle(at(30), heard(1_000_000, 1, 2, &[("a", "here")]));
+    one.handle(at(30), received(1_000_000, &[("a", "here")]));
     assert_eq!(outputs(&mut one), [changed(1_000_000, "a", Some("here"))]);
-    run_until(&mut one, at(60));
-    assert_eq!(one.len(), 1, "they expire");
+    one.handle(at(31), Input::Gone { author: author(0) });
+    one.handle(at(31), received(10_000, &[("a", "new")]));
+    assert_eq!(outputs(&mut one), [changed(0, "a", None), changed(10_000, "a", Some("new"))]);
 }
 
 #[test]
-fn what_is_too_large_is_refused_and_says_why() {
-    let mut one = presence();
+fn values_beyond_a_limit_are_refused() {
+    let mut one = Presence::default();
     let large = vec![0; MAX_VALUE + 1];
     assert_eq!(one.admits("", b""), Err(SetError::Name { len: 0 }));
     assert_eq!(one.admits(&"n".repeat(256), b""), Err(SetError::Name { len: 256 }));
@@ -235,7 +170,7 @@ fn what_is_too_large_is_refused_and_says_why() {
     assert_eq!(one.admits(&full(3), &large[1..]), Err(SetError::Full));
     one.handle(at(0), Input::Set { name: full(3), value: large[1..].into(), lasts: None });
     assert_eq!(one.own(&full(3)), None);
-    let mut one = presence();
+    let mut one = Presence::default();
     for number in 0..MAX_VALUES {
         one.handle(at(0), set(&full(number), "x"));
     }
@@ -280,7 +215,7 @@ fn messages_are_stable_and_nothing_else_is_read() {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_and_what_is_read_is_its_own_bytes(
+    fn messages_round_trip(
         asks: bool,
         values in btree_map("\\PC{1,40}", vec(any::<u8>(), 0..60), 0..8),
         at: usize,
@@ -295,23 +230,4 @@ proptest! {
             prop_assert_eq!(other.encode(), bytes);
         }
     }
-}
-
-#[test]
-fn a_linked_author_needs_no_heartbeat_and_outranks_the_topic() {
-    let [linked, unlinked] = [1, 2].map(|byte| PublicKey::from_bytes([byte; 32]));
-    let state = |value| Message { asks: false, values: [("name".into(), vec![value])].into() };
-    let mut presence = Presence::new(Config::default(), [0; 32]);
-    presence.on_linked(linked, &state(1).encode());
-    assert_eq!(presence.poll_timeout(), None);
-    for author in [linked, unlinked] {
-        let bytes = state(2).encode();
-        let message = IncomingMessage { author, life: 9, number: 9, counts: true, bytes };
-        presence.handle(Time::ZERO + Duration::from_secs(3600), Input::Heard(message));
-    }
-    assert!(presence.others("name").eq([(linked, &[1][..]), (unlinked, &[2][..])]));
-    presence.forget_unlinked();
-    assert!(presence.others("name").eq([(linked, &[1][..])]));
-    presence.forget(linked);
-    assert!(presence.is_empty());
 }

@@ -11,7 +11,10 @@
 //!
 //! Other frames are ignored.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use aether_core::PublicKey;
 
@@ -23,26 +26,15 @@ const MAX_STATE: usize = 16 << 10;
 /// Frames to send, with their receivers.
 pub(crate) type Frames = Vec<(PublicKey, Vec<u8>)>;
 
-/// What a node knows of its peers' presence.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PeerStates {
-    pub(crate) states: BTreeMap<PublicKey, Arc<[u8]>>,
-    /// Whether a peer runs a release that has presence only on a topic.
-    pub(crate) has_old_peer: bool,
-}
-
-#[derive(Debug)]
-struct Peer {
-    is_old: bool,
-    /// The peer's state, if it listens.
-    state: Option<Arc<[u8]>>,
-}
+/// The presence of each visible peer.
+pub(crate) type PeerStates = BTreeMap<PublicKey, Arc<[u8]>>;
 
 /// This node's state, and its peers'. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     own: Vec<u8>,
-    peers: BTreeMap<PublicKey, Peer>,
+    /// Each peer with a session, and its state if it listens.
+    peers: BTreeMap<PublicKey, Option<Arc<[u8]>>>,
 }
 
 impl Listeners {
@@ -55,32 +47,26 @@ impl Listeners {
         self.peers.keys().copied()
     }
 
-    /// Sets the peers with a session, each with whether its release is old.
-    pub(crate) fn set_peers(&mut self, peers: BTreeMap<PublicKey, bool>) -> Frames {
-        self.peers.retain(|key, _| peers.contains_key(key));
-        let mut frames = Frames::new();
-        for (key, is_old) in peers {
-            if !is_old && !self.peers.contains_key(&key) {
-                frames.push((key, self.frame(ASKS)));
-            }
-            self.peers.entry(key).or_insert(Peer { is_old, state: None });
-        }
-        frames
+    /// Sets the peers with a session, and asks the new ones for their states.
+    pub(crate) fn set_peers(&mut self, mut peers: BTreeSet<PublicKey>) -> Frames {
+        self.peers.retain(|key, _| peers.remove(key));
+        self.peers.extend(peers.iter().map(|key| (*key, None)));
+        peers.into_iter().map(|key| (key, self.frame(ASKS))).collect()
     }
 
     pub(crate) fn set_own(&mut self, state: Vec<u8>) -> Frames {
         self.own = state;
-        let listening = self.peers.iter().filter(|(_, peer)| peer.state.is_some());
+        let listening = self.peers.iter().filter(|(_, state)| state.is_some());
         listening.map(|(key, _)| (*key, self.frame(TELLS))).collect()
     }
 
     pub(crate) fn on_frame(&mut self, from: PublicKey, frame: &[u8]) -> Frames {
-        let Some(peer) = self.peers.get_mut(&from) else { return Frames::new() };
+        let Some(known) = self.peers.get_mut(&from) else { return Frames::new() };
         match frame {
-            [] => peer.state = None,
+            [] => *known = None,
             [kind @ (TELLS | ASKS), state @ ..] if state.len() <= MAX_STATE => {
                 // A new listener may have missed a change since this node asked it.
-                let is_new = peer.state.replace(state.into()).is_none();
+                let is_new = known.replace(state.into()).is_none();
                 if is_new || *kind == ASKS {
                     return vec![(from, self.frame(TELLS))];
                 }
@@ -91,17 +77,13 @@ impl Listeners {
     }
 
     pub(crate) fn stop(self) -> Frames {
-        let new = self.peers.into_iter().filter(|(_, peer)| !peer.is_old);
-        new.map(|(key, _)| (key, Vec::new())).collect()
+        self.peers.into_keys().map(|key| (key, Vec::new())).collect()
     }
 
     /// Returns the states of the peers that are visible.
     pub(crate) fn heard(&self, is_visible: impl Fn(&PublicKey) -> bool) -> PeerStates {
-        let states = self.peers.iter().filter_map(|(key, peer)| Some((*key, peer.state.clone()?)));
-        PeerStates {
-            states: states.filter(|(key, _)| is_visible(key)).collect(),
-            has_old_peer: self.peers.values().any(|peer| peer.is_old),
-        }
+        let states = self.peers.iter().filter_map(|(key, state)| Some((*key, state.clone()?)));
+        states.filter(|(key, _)| is_visible(key)).collect()
     }
 }
 
@@ -132,35 +114,33 @@ mod tests {
                         .map(|(node, frame)| node.on_frame(key(1 - side), &frame)),
                     1 => node.as_mut().map(|node| node.set_own(vec![count])),
                     _ if node.is_some() => node.take().map(Listeners::stop),
-                    _ => Some(
-                        node.get_or_insert_default().set_peers([(key(1 - side), false)].into()),
-                    ),
+                    _ => Some(node.get_or_insert_default().set_peers([key(1 - side)].into())),
                 };
                 inboxes[1 - side].extend(frames.into_iter().flatten().map(|(_, frame)| frame));
             }
             assert!(inboxes.iter().all(VecDeque::is_empty), "script {script}");
             for (side, node) in nodes.iter().enumerate() {
                 let Some(node) = node else { continue };
-                let heard = node.peers[&key(1 - side)].state.as_deref();
+                let heard = node.peers[&key(1 - side)].as_deref();
                 assert_eq!(heard, nodes[1 - side].as_ref().map(|other| &other.own[..]), "{script}");
             }
         }
     }
 
     #[test]
-    fn old_peers_get_no_frames_and_only_valid_states_of_visible_peers_are_heard() {
+    fn only_valid_states_of_visible_peers_are_heard() {
         let mut node = Listeners::default();
-        let greetings = node.set_peers([(key(1), true), (key(2), false)].into());
+        let greetings = node.set_peers([key(2)].into());
         assert_eq!(greetings, [(key(2), vec![ASKS])]);
         assert_eq!(node.on_frame(key(2), &[TELLS; MAX_STATE + 2]), []);
         assert_eq!(node.on_frame(key(2), &[2]), []);
         assert_eq!(node.on_frame(key(3), &[ASKS]), []);
         assert_eq!(node.set_own(vec![7]), []);
         node.on_frame(key(2), &[TELLS, 8]);
-        assert_eq!([true, false].map(|shown| node.heard(|_| shown).states.len()), [1, 0]);
-        node.set_peers([(key(1), true)].into());
-        assert_eq!(node.heard(|_| true), PeerStates { states: [].into(), has_old_peer: true });
+        assert_eq!([true, false].map(|shown| node.heard(|_| shown).len()), [1, 0]);
+        node.set_peers([key(1)].into());
+        assert_eq!(node.heard(|_| true), PeerStates::new());
         assert!(node.peers().eq([key(1)]));
-        assert_eq!(node.stop(), []);
+        assert_eq!(node.stop(), [(key(1), Vec::new())]);
     }
 }

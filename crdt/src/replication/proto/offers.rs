@@ -8,9 +8,6 @@
 //!    closed by the time that the peer's offer arrives, the session is ended at once.
 //! 3. An offer of a space that isn't open is remembered. If there were too many, opening a space
 //!    asks the peer for a reminder, which counts unless the offer itself arrives first.
-//!
-//! Version 1 breaks rule 2: it takes offers back with the frame that also ends sessions. Unless it
-//! has sent a message since its offer, [nothing tells](Offers::is_unconfirmed) which one it means.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +55,6 @@ struct Pairing<S> {
     theirs: Tag,
     phase: Phase,
     awaits_reminder: bool,
-    is_unconfirmed: bool,
 }
 
 /// The offers and sessions of one link, for spaces named by `S`. All tags are the peer's.
@@ -92,11 +88,6 @@ impl<S: Copy> Offers<S> {
         running.map(|pairing| pairing.space)
     }
 
-    /// Whether this node has paired the peer's last offer, with no sign that the peer has too.
-    pub(crate) fn is_unconfirmed(&self, prefix: TagPrefix) -> bool {
-        self.pairings.get(&prefix).is_some_and(|pairing| pairing.is_unconfirmed)
-    }
-
     /// Whether either side has offered a space.
     pub(crate) fn is_offered(&self, theirs: &Tag) -> bool {
         let prefix = tag_prefix(theirs);
@@ -120,7 +111,7 @@ impl<S: Copy> Offers<S> {
         let is_offered = self.remembered.remove(&prefix) == Some(theirs);
         let awaits_reminder = !is_offered && self.has_forgotten;
         let phase = if is_offered { Phase::Running } else { Phase::Offered };
-        let pairing = Pairing { space, theirs, phase, awaits_reminder, is_unconfirmed: is_offered };
+        let pairing = Pairing { space, theirs, phase, awaits_reminder };
         self.pairings.insert(prefix, pairing);
         match phase {
             Phase::Running => Some((space, &[Step::Offer, Step::Start])),
@@ -149,7 +140,6 @@ impl<S: Copy> Offers<S> {
             return None;
         };
         pairing.awaits_reminder = false;
-        pairing.is_unconfirmed = true;
         match pairing.phase {
             Phase::Offered => {
                 pairing.phase = Phase::Running;
@@ -159,7 +149,7 @@ impl<S: Copy> Offers<S> {
                 pairing.phase = Phase::Ended;
                 Some((pairing.space, &[Step::End]))
             }
-            // Only version 1 offers during a session.
+            // The peer breaks rule 1, so it has lost the session.
             Phase::Running => Some((pairing.space, &[Step::Stop, Step::Start])),
             Phase::Ended => {
                 self.pairings.remove(&tag_prefix(theirs));
@@ -180,7 +170,6 @@ impl<S: Copy> Offers<S> {
     pub(crate) fn on_end(&mut self, prefix: TagPrefix) -> Steps<S> {
         self.remembered.remove(&prefix);
         let pairing = self.pairings.get_mut(&prefix)?;
-        pairing.is_unconfirmed = false;
         match pairing.phase {
             Phase::Running => {
                 pairing.phase = Phase::Offered;
@@ -206,9 +195,8 @@ impl<S: Copy> Offers<S> {
     }
 
     /// Returns the space that a message is for, unless its session has ended.
-    pub(crate) fn on_message(&mut self, prefix: TagPrefix) -> Option<S> {
-        let pairing = self.pairings.get_mut(&prefix)?;
-        pairing.is_unconfirmed = false;
+    pub(crate) fn on_message(&self, prefix: TagPrefix) -> Option<S> {
+        let pairing = self.pairings.get(&prefix)?;
         (pairing.phase == Phase::Running).then_some(pairing.space)
     }
 }

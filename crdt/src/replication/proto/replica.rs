@@ -18,14 +18,12 @@
 //!    data.
 //! 4. **Authors push, and receivers ask.** A local entry is pushed at once to every peer that has
 //!    its predecessors. Other feeds that have grown are announced at once to about four peers, and
-//!    a replica [asks](Replica::asking) one peer at a time for all that it has shown. That peer
-//!    loses its turn if it is silent or slow while others wait. So a replica receives each entry
-//!    about once. A peer that doesn't ask is sent a hello a second or two after a change, and then
-//!    all that it lacks.
+//!    a replica asks one peer at a time for all that it has shown. That peer loses its turn if it
+//!    is silent or slow while others wait. So a replica receives each entry about once.
 //! 5. **Comparing.** A [hello](super::sync) requests the peer's digest. If the digests differ, both
-//!    sides exchange rows, and the missing entries are sent in ingestion order. A session does this
-//!    every 30 to 45 seconds until the digests are equal. It then rests until a replica changes,
-//!    unless the peer runs an older release. A comparison can also be [requested](Input::Compare).
+//!    sides exchange rows, and ask for missing entries, which come in ingestion order. This repeats
+//!    every 30 to 45 seconds until the digests are equal. It then rests until a replica changes.
+//!    A comparison can also be [requested](Input::Compare).
 //! 6. **Rejections.** When an entry is rejected, the sender stops sending that feed, since its
 //!    later entries would have no parent. It compares again a second or two later. Other feeds
 //!    continue, so a Byzantine author's entries can be rejected indefinitely without blocking
@@ -70,7 +68,7 @@
 //!     the peer's. A peer reports its clock when it rejects an entry as too early.
 //! 17. **Warnings.** Users are warned of clock skew beyond what peers tolerate, and of an entry
 //!     with this node's key that it didn't write, which means that another node has the key.
-//! 18. **Edits on revoked entries** are upheld. Within the input that revokes, a replica that may
+//! 18. **Edits on revoked entries** survive. Within the input that revokes, a replica that may
 //!     write [copies](crate::proto::document::change::copy) the entries that remaining document
 //!     changes depend on, and removes again the map values that remaining members overwrote.
 //! 19. **Own forks.** A replica writes again the document changes that a fork of its own feed has
@@ -79,12 +77,11 @@
 //!     removal. A writer gives each key that it has to every recipient that lacks a true record of
 //!     it. An entry whose key is missing is stored and forwarded, and takes effect when the key
 //!     arrives. What fails after decryption is never the sender's fault.
-//! 21. **Keeps.** A [keeping](Replica::keeping) replica that may write signs a
-//!     [keep](crate::proto::entry::AccessOp::Keep) before a removal would revoke content that
-//!     counts on it, in the same commit. It also keeps what a remaining writer cites. It signs none
-//!     before its first sync, or while a remaining member is known to run an earlier release. Other
-//!     replicas report their trash, from which a user can have a keep signed.
-//! 22. **[Checkpoints](crate::proto::checkpoint)** travel beside the feeds. Keeping replicas tell
+//! 21. **Keeps.** A replica that may write signs a [keep](crate::proto::entry::AccessOp::Keep), a
+//!     retention record, before a removal would revoke content that counts on it, in the same
+//!     commit. It also keeps what a remaining writer cites. It signs none before its first sync.
+//!     Other replicas report their trash, from which a user can have a keep signed.
+//! 22. **[Checkpoints](crate::proto::checkpoint)** travel beside the feeds. Replicas tell
 //!     each other which ones they hold, and fetch them page by page before they ask for entries. A
 //!     peer is sent nothing across a gap that it doesn't know of. Dropped entries are deleted once
 //!     all that the owner had seen has arrived, or after an hour if no peer has it.
@@ -139,13 +136,12 @@ mod encryption;
 mod incoming;
 mod inputs;
 mod keeping;
-mod late_feeds;
 mod limits;
 mod outbox;
 #[cfg(feature = "net")]
 mod packs;
 mod random;
-mod reissuing;
+mod regranting;
 mod rescuing;
 mod restating;
 mod restored;
@@ -194,12 +190,15 @@ pub use self::{
     types::{Change, Config, Fault, Input, Offered, Output, Warning, WriteError},
     writer::Amendment,
 };
-use crate::log::proto::{
-    frontier::CitationQueue,
-    id::{EntryId, FeedId},
-    rows::Base,
-    space::{Genesis, Mode},
-    time::Wall,
+use crate::{
+    log::proto::{
+        frontier::CitationQueue,
+        id::{EntryId, FeedId},
+        rows::Base,
+        space::{Genesis, Mode},
+        time::Wall,
+    },
+    migrations,
 };
 
 /// This node's signing keys for a space.
@@ -290,7 +289,7 @@ impl<B: Base> Replica<B> {
             role: OwnRole::new(signers.me()),
             encryption: Encryption::new(signers.me(), log.genesis().is_private()),
             citations: CitationQueue::default(),
-            sessions: Sessions::new(config.max_sessions),
+            sessions: Sessions::new(config.max_sessions, &signers.me()),
             branch_limiter: BranchLimiter::default(),
             repairs: Repairs::default(),
             keeping: Keeping::default(),
@@ -316,21 +315,15 @@ impl<B: Base> Replica<B> {
         if self.log.genesis().is_private() {
             self.log.store_mut().keyring_mut().decrypt_as(self.signers.key().clone());
         }
+        migrations::convert_rows(self.log.store_mut())?;
         self.log.load_access()?;
+        self.log.defer_cuts();
         self.pass_on_changes(Time::ZERO);
         self.role.load(&self.log)?;
-        self.keeping = Keeping::load(self.log.store().rows())?;
+        self.keeping = Keeping::load(self.log.store())?;
         self.checkpointing = Checkpointing::load(self.log.store().rows(), self.log.store().last())?;
         self.doubt = Doubt::load(self.log.store().rows(), self.owns())?;
         self.signers.load_times(&self.log, &self.synced)
-    }
-
-    /// Makes the replica ask for the entries that it lacks, and announce its new ones (rule 4). The
-    /// driver must then deliver every [notice](Self::poll_notice).
-    #[must_use]
-    pub fn asking(mut self) -> Self {
-        self.sessions.ask_for_entries(&self.signers.me());
-        self
     }
 
     /// Returns the base, which the driver must write before it reports a generation as persisted.
@@ -349,7 +342,7 @@ impl<B: Base> Replica<B> {
     pub fn amend(&mut self, now: Time, token: u64, amendments: &[Amendment]) {
         self.request(now, token, |replica| {
             replica.check_not_busy()?;
-            let has_own_feed = replica.keeping.is_enabled() && replica.genesis().is_private();
+            let has_own_feed = replica.genesis().is_private();
             replica.writer(now).amend(amendments, has_own_feed)
         });
     }
@@ -386,8 +379,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Notes that the base may be an old copy. The next input stores that.
-    #[cfg(any(feature = "net", test))]
-    pub(crate) const fn note_restored(&mut self) {
+    pub const fn note_restored(&mut self) {
         self.doubt.set(self.owns());
         self.keeping.await_sync();
     }
@@ -429,8 +421,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Returns the next encoded [`Notice`](super::sync::Notice) and its recipient. Send it like a
-    /// message, after the outputs of the same input. Unless they are [asking](Self::asking),
-    /// replicas converge without notices, but can't say why they don't.
+    /// message, after the outputs of the same input. Replicas don't converge without notices.
     pub fn poll_notice(&mut self) -> Option<(PublicKey, Vec<u8>)> {
         self.outbox.pop_notice()
     }

@@ -7,8 +7,10 @@
 //! |---|---|---|
 //! | 1 | Hello with its digest | |
 //! | 2 | | Hello with its own; all its Rows, if the digests differ |
-//! | 3 | its Rows that differ, and the Evidence and Entries that the other is missing | |
-//! | 4 | Ack | the Evidence and Entries that the other is missing |
+//! | 3 | its Rows that differ, and the Evidence that the other is missing | |
+//! | 4 | | the Evidence that the other is missing |
+//!
+//! A replica that lacks entries then [asks](Notice::Want) for them, at a time that it chooses.
 //!
 //! 1. **Equal replicas** need two messages, 120 bytes in total. Others complete the comparison in
 //!    one round trip.
@@ -23,11 +25,7 @@
 //!    rejected without a protocol violation. So the receiver's disk sets the pace.
 //! 4. **Trust.** A peer's rows and acknowledgements affect only what that peer is sent. At worst,
 //!    false ones make it miss entries.
-//! 5. **Versions.** Each hello states a version. Replicas of version 2 send each other [`Notice`]s,
-//!    and stop comparing while they are equal. Between replicas of version 3, flights 3 and 4 have
-//!    no entries: the one that lacks some [asks](Notice::Want) for them, at a time that it chooses.
-//!    Only a replica of version 4 is sent [keeps](crate::proto::entry::AccessOp::Keep) and
-//!    [checkpoints](crate::proto::checkpoint).
+//! 5. **Version.** Each hello states the sender's [`VERSION`]. A lower one ends the session.
 //!
 //! This module has the building blocks of a session. The caller decides which entries to accept and
 //! when to send a hello.
@@ -48,13 +46,14 @@ pub(crate) use self::{
     rows::{read_tops, write_tops},
 };
 
+/// The version of the protocol.
+pub const VERSION: u8 = 4;
+
 /// Maximum number of unacknowledged entries per session.
 pub const MAX_UNACKED: usize = 256;
 
 /// Maximum number of unacknowledged bytes per session, unless they are a single entry.
 pub const MAX_UNACKED_BYTES: usize = 1 << 20;
-
-pub use crate::earlier::replication_sync::*;
 
 #[cfg(test)]
 mod tests;

@@ -61,7 +61,6 @@ impl Driver {
             }
             Request::List { reply } => drop(reply.send(self.users_spaces())),
             Request::Select { spaces, reply } => drop(reply.send(self.open_among(&spaces))),
-            Request::EarlierPeer { reply } => drop(reply.send(self.earlier_peer())),
             Request::Edit { space, edits, reply } => match active_space(&mut self.spaces, &space) {
                 Some(open) => {
                     self.queued_edits += edits.len();

@@ -123,7 +123,7 @@ impl SpaceList {
 }
 
 impl ListContents {
-    /// Applies a record. Returns `None` if it is from another release.
+    /// Applies a record. Returns `None` if its format is unknown.
     fn apply(&mut self, record: &[u8]) -> Option<()> {
         if let Some(listed) = SpaceRecord::decode(record) {
             self.spaces.insert(listed.genesis.space_id(), listed);
@@ -175,7 +175,7 @@ impl SpaceRecord {
         writer.finish()
     }
 
-    /// Decodes a record. Returns `None` if it is from another release.
+    /// Decodes a record. Returns `None` if its format is unknown.
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(value);
         let listing = match reader.u8().ok()? {

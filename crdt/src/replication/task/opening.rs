@@ -82,7 +82,7 @@ impl Driver {
     ) -> Result<Self, StartError> {
         let keyspaces = Keyspaces::open(&store)?;
         let (list, listed) = SpaceList::open(&store)?;
-        // Earlier releases stored the list in this keyspace. Fail rather than silently ignore it.
+        // A list of spaces in this keyspace can't be read. Fail rather than silently ignore it.
         if store.keyspaces().iter().any(|name| name == "space-list") {
             return Err(StartError::List);
         }
@@ -98,12 +98,10 @@ impl Driver {
             spaces: BTreeMap::new(),
             removals: SpaceRemovals::new(listed.unswept),
             links: BTreeMap::new(),
-            relinked: BTreeMap::new(),
             congested: BTreeMap::new(),
             interests: None,
             private_mesh: None,
             outsiders_due: None,
-            data: None,
             observers: Observers::default(),
             pending: Commit::default(),
             queued_edits: 0,
@@ -185,7 +183,7 @@ impl Driver {
         let keys = Keys { own: self.key.clone(), owner: Some(owner) };
         let config = Config::default();
         let mut replica =
-            Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?.keeping();
+            Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?;
         replica.handle(self.now(), Input::Wall(wall()));
         replica.set_keeper_quota(self.keeper_quota);
         if genesis.is_private() {
@@ -230,7 +228,6 @@ impl Driver {
             presence: None,
             search: Default::default(),
             sharing: Default::default(),
-            is_marked: false,
         };
         self.spaces.insert(space, open);
         self.drain(space);

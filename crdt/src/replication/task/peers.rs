@@ -1,6 +1,6 @@
 //! Linked peers and the frames exchanged with them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use aether_core::PublicKey;
 use aether_mesh::PeerId;
@@ -10,7 +10,7 @@ use super::{Driver, OpenSpace};
 use crate::{
     log::proto::id::SpaceId,
     replication::{
-        link::{EXTENDED_VERSION, Event, Frame, VERSION, tag},
+        link::{Event, Frame, VERSION, tag},
         outbox::Outbox,
         pack::{self, Pack},
         proto::{
@@ -23,9 +23,6 @@ use crate::{
 
 /// Maximum number of closed spaces whose offers wait on a link. Only a new link clears them.
 pub(super) const MAX_CLOSED: usize = 1024;
-/// Minimum interval between replacements of an older peer's link. If a replica has failed there,
-/// the peer ends each of its sessions at once, and the other spaces still need the link.
-const RELINK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A link to a peer.
 #[derive(Debug)]
@@ -33,19 +30,13 @@ pub(super) struct Link {
     number: u64,
     pub(super) key: PublicKey,
     outbox: Outbox,
-    /// The peer's version of the link protocol.
-    version: u8,
+    /// Whether the peer has stated a supported version. Until then its frames are ignored, so no
+    /// session starts.
+    is_supported: bool,
     offers: Offers<SpaceId>,
     pub(super) is_outsider: bool,
     /// The spaces that an outsider has to offer first, by its tags.
     withheld: BTreeMap<Tag, SpaceId>,
-}
-
-impl Link {
-    /// Whether the peer is a member of the mesh whose version of the protocol is below this one.
-    const fn is_member_below(&self, version: u8) -> bool {
-        !self.is_outsider && self.version < version
-    }
 }
 
 impl Driver {
@@ -72,7 +63,7 @@ impl Driver {
             number,
             key,
             outbox: Outbox::new(frames),
-            version: 1,
+            is_supported: false,
             offers: Offers::new(MAX_OFFERS),
             is_outsider: self.is_outsider(&peer),
             withheld: BTreeMap::new(),
@@ -128,21 +119,16 @@ impl Driver {
     fn on_frame(&mut self, peer: PeerId, frame: Frame) {
         let Some(link) = self.links.get_mut(&peer) else { return };
         let key = link.key;
-        let is_ambiguous = link.version < EXTENDED_VERSION
-            && matches!(frame, Frame::End(prefix) if link.offers.is_unconfirmed(prefix));
-        if is_ambiguous {
-            self.relink(peer);
-        }
-        let Some(link) = self.links.get_mut(&peer) else { return };
         let steps = match frame {
+            Frame::Version(version) => {
+                link.is_supported = version >= VERSION;
+                return;
+            }
+            _ if !link.is_supported => return,
             Frame::Offer(theirs) => return self.on_offer(&peer, &theirs),
             Frame::End(prefix) => link.offers.on_end(prefix),
             Frame::Recall(theirs) => link.offers.on_recall(&theirs),
             Frame::Reminder(theirs) => link.offers.on_reminder(&theirs),
-            Frame::Version(version) => {
-                link.version = version;
-                return;
-            }
             Frame::Presence(prefix, bytes) => {
                 let Some(space) = link.offers.on_message(prefix) else { return };
                 return self.on_presence_frame(space, key, &bytes);
@@ -192,19 +178,6 @@ impl Driver {
         }
     }
 
-    /// Drops the link to an older peer that may or may not have used this node's offer. A wrong
-    /// guess would stall the space or end in a ban, while a new link takes a few seconds.
-    fn relink(&mut self, peer: PeerId) {
-        let now = self.now();
-        self.relinked.retain(|_, at| now.since(*at) < RELINK_INTERVAL);
-        if self.relinked.contains_key(&peer) {
-            return;
-        }
-        tracing::debug!(%peer, "older peer closed a space while offers crossed: reconnecting");
-        self.relinked.insert(peer, now);
-        self.drop_link(&peer);
-    }
-
     /// Ends a space's sessions. Those peers then offer it again, which this node remembers.
     pub(super) fn withdraw(&mut self, space: SpaceId) {
         self.set_interests(space, None, None);
@@ -240,7 +213,7 @@ impl Driver {
 
     /// Sends a replica's message. A small entry takes those that follow it along, in a pack.
     pub(super) fn send_message(&mut self, space: SpaceId, to: &PublicKey, message: Message) {
-        let peer = self.link_of(to).filter(|peer| self.links[peer].version >= VERSION);
+        let peer = self.link_of(to);
         let mut following = Vec::new();
         if let (Some(_), Some(open), Message::Entry { header, payload, .. }) =
             (peer, self.spaces.get_mut(&space), &message)
@@ -296,17 +269,6 @@ impl Driver {
     pub(super) fn is_congested(&mut self, key: &PublicKey) -> bool {
         let link = self.link_of(key).and_then(|peer| self.links.get_mut(&peer));
         link.is_some_and(|link| link.outbox.is_congested())
-    }
-
-    /// Whether a linked member runs an older release. That is known before any session starts.
-    pub(super) fn is_old_peer(&self, key: &PublicKey) -> bool {
-        self.link_of(key).is_some_and(|peer| self.links[&peer].is_member_below(EXTENDED_VERSION))
-    }
-
-    /// Returns a linked member that runs any earlier release. Outsiders have no say in spaces that
-    /// they don't share.
-    pub(super) fn earlier_peer(&self) -> Option<PeerId> {
-        self.links.iter().find_map(|(peer, link)| link.is_member_below(VERSION).then_some(*peer))
     }
 
     /// Handles a closed session: restarts it, or drops the link if the peer was at fault.

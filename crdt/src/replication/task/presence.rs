@@ -1,7 +1,5 @@
 //! Passing presence between a space's presence task and the links.
 
-use std::collections::BTreeMap;
-
 use aether_core::PublicKey;
 use tokio::sync::watch;
 
@@ -30,7 +28,7 @@ pub(super) struct Listening {
 }
 
 /// Whether the presence of a node with this role is shown.
-pub(crate) fn is_visible(mode: Mode, role: Option<Role>) -> bool {
+fn is_visible(mode: Mode, role: Option<Role>) -> bool {
     match mode {
         // Reading requires a grant, so every member is visible.
         Mode::Granted | Mode::Group(_) | Mode::Private => role.is_some(),
@@ -69,22 +67,20 @@ impl Driver {
     pub(super) fn refresh_presence(&mut self, space: SpaceId, has_new_entries: bool) {
         let Some(open) = self.spaces.get(&space) else { return };
         let Some(listening) = &open.presence else { return };
-        // Presence goes only to those who may read. In a private space they must also get keys,
-        // and it never goes over a topic.
+        // Presence goes only to those who may read. In a private space they must also get keys.
         let is_private = open.opened.genesis.is_private();
         let may_listen = |peer: &PublicKey| {
             open.replica.may_read(peer) && (!is_private || open.replica.access().is_recipient(peer))
         };
         let peers = || open.replica.peers().filter(may_listen);
         if !listening.listeners.peers().eq(peers()) {
-            let peers: BTreeMap<_, _> =
-                peers().map(|peer| (peer, !is_private && self.is_old_peer(&peer))).collect();
+            let peers = peers().collect();
             // Those who have lost their role would go on showing this node's last state.
             let known = |peer: &PublicKey| listening.listeners.peers().any(|other| other == *peer);
             let shut_out = open.replica.peers().filter(|peer| !may_listen(peer)).filter(known);
-            let farewells: Frames = shut_out.map(|peer| (peer, Vec::new())).collect();
+            let leave_frames: Frames = shut_out.map(|peer| (peer, Vec::new())).collect();
             self.update_presence(space, |listeners| {
-                [farewells, listeners.set_peers(peers)].concat()
+                [leave_frames, listeners.set_peers(peers)].concat()
             });
         } else if has_new_entries {
             self.update_presence(space, |_| Frames::new());

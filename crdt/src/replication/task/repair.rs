@@ -160,7 +160,7 @@ impl<'a> SpaceRepair<'a> {
         let authors = [key.public(), owner.public()];
         let keys = Keys { own: key.clone(), owner: Some(owner) };
         let replica = Replica::open(Config::default(), genesis, keys, seed(), storage.clone(), []);
-        let mut replica = replica?.keeping();
+        let mut replica = replica?;
         replica.handle(Time::ZERO, Input::Wall(wall()));
         let done = Repaired { space, name, entries: 0, lost: 0, left: 0 };
         Ok(Self { store, storage, replica, authors, offers: 0, done })

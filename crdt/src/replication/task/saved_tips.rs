@@ -4,9 +4,6 @@
 //! |---|---|---|
 //! | the space's | 255, author (32) | the lineage's generation (8), the author's last entry (80) |
 //! | 2³² - 1 | 255 | the [`Lineage`] |
-//!
-//! Earlier releases ignore these rows, and save tips in a log at a clean shutdown. That log is
-//! taken over and never written, so those releases never extend a feed behind the marker's back.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,11 +18,11 @@ use aether_store::{Batch, Durability, Log, Store};
 
 use super::{Commit, Driver, Keyspaces, SpaceStore, StartError, opening::seed};
 use crate::{
-    earlier::saved_tips as earlier,
     log::proto::{
         id::{EntryId, FeedId, SpaceId},
         rows::{Base as _, Table},
     },
+    migrations::saved_tips as tip_log,
     replication::proto::lineage::{Lineage, Mark, Start},
 };
 
@@ -41,7 +38,7 @@ pub(super) struct SavedTips {
     rows: SpaceStore,
     state: Start,
     boot: Option<Hash>,
-    /// The log of an earlier release, until it is taken over.
+    /// The log of tips, until they are migrated into rows.
     old_log: Option<Log>,
     /// Feeds that the next run must not continue.
     ended: BTreeSet<FeedId>,
@@ -50,10 +47,10 @@ pub(super) struct SavedTips {
 }
 
 impl SavedTips {
-    /// Decides whether feeds go on, and returns the tips that an earlier release saved. Neither a
+    /// Decides whether feeds go on, and returns the tips that are yet to be migrated. Neither a
     /// crash nor a full disk ends a feed here.
     pub(super) fn open(store: &Store, keyspaces: &Keyspaces) -> Result<(Self, Tips), StartError> {
-        let aether_store::Opened { log, records, .. } = store.log(earlier::LOG)?;
+        let aether_store::Opened { log, records, .. } = store.log(tip_log::LOG)?;
         let rows = SpaceStore::new(keyspaces.clone(), u32::MAX);
         // An unreadable row only ends the feeds.
         let stored = rows.get(&[ROW]).ok().flatten().and_then(|row| Lineage::decode(&row));
@@ -78,7 +75,7 @@ impl SavedTips {
             // If this fails, the first write records the boot.
             let _ = store.commit(batch, Durability::Synced).wait();
         }
-        Ok((saved, earlier::read(store, &records).ok_or(StartError::List)?))
+        Ok((saved, tip_log::read(store, &records).ok_or(StartError::List)?))
     }
 
     /// Advances the marker. Must be called after each commit, before any of its entries is sent.
@@ -151,7 +148,7 @@ impl Driver {
         if let Some(log) = saved.old_log.take() {
             changes.batch.rewrite(&log, Vec::new());
             // It would vouch for a restored copy of the log. It may be gone already.
-            let _ = fs::remove_file(self.store.path().join(earlier::MARKER));
+            let _ = fs::remove_file(self.store.path().join(tip_log::MARKER));
         }
         let generation = saved.count_commit(&self.store, &mut changes.batch);
         let tips = if saves_all { &self.tips } else { &changes.tips };

@@ -27,20 +27,15 @@ pub(super) fn problem(warning: &Warning) -> Problem {
         }
         Warning::Waiting { .. } => (ProblemKind::Clock, None),
         Warning::Twin => (ProblemKind::DuplicateKey, None),
-        Warning::NearLimit(_) | Warning::RevokedTooMuch { .. } => (ProblemKind::Limit, None),
+        Warning::NearLimit(_) => (ProblemKind::Limit, None),
         Warning::Expelled => (ProblemKind::Expelled, None),
         Warning::Demoted { .. } => (ProblemKind::Demoted, None),
         Warning::Keeper => (ProblemKind::Keeper, None),
         Warning::Locked { author, .. } => (ProblemKind::Locked, Some(author)),
         Warning::NoRole => (ProblemKind::NoRole, None),
         Warning::Denied { peer } => (ProblemKind::Denied, Some(peer)),
-        Warning::Refused { peer, .. } | Warning::LacksLateFeeds { peer } => {
-            (ProblemKind::Refused, Some(peer))
-        }
-        Warning::Different { peer, .. }
-        | Warning::LacksKeeps { peer }
-        | Warning::LacksCheckpoints { peer } => (ProblemKind::Different, Some(peer)),
-        Warning::Older { peer } => (ProblemKind::OlderRelease, Some(peer)),
+        Warning::Refused { peer, .. } => (ProblemKind::Refused, Some(peer)),
+        Warning::Different { peer, .. } => (ProblemKind::Different, Some(peer)),
     };
     Problem { kind, peer: peer.map(peer_id), message: describe(warning, wall()) }
 }
@@ -99,38 +94,13 @@ fn describe(warning: &Warning, now: Wall) -> String {
             peer_id(peer),
             peer_id(author)
         ),
-        Warning::LacksLateFeeds { peer } => format!(
-            "peer {} runs an older release, which refuses the writes that a node made after its \
-             1,024th unclean start: upgrade it, and they arrive",
-            peer_id(peer)
-        ),
-        Warning::Older { peer } => format!(
-            "peer {} runs an older release, which doesn't report expulsions, and may show \
-             documents differently after a removal, migration or deletion: upgrade it",
-            peer_id(peer)
-        ),
-        Warning::LacksKeeps { peer } => format!(
-            "peer {} runs an older release, so it lacks writes of removed members that the other \
-             nodes have kept: upgrade it, and they arrive",
-            peer_id(peer)
-        ),
-        Warning::LacksCheckpoints { peer } => format!(
-            "peer {} runs an older release, which can't join or catch up with a space that has \
-             checkpoints: upgrade it",
-            peer_id(peer)
-        ),
-        Warning::RevokedTooMuch { author } => {
-            format!("this node didn't keep all revoked entries of {}", peer_id(author))
-        }
         Warning::Twin => TWIN.to_owned(),
     }
 }
 
 const fn explain(reason: Reason) -> &'static str {
     match reason {
-        Reason::Unknown => {
-            "it gives no reason; check on that peer that this node is a writer, and upgrade it"
-        }
+        Reason::Unknown => "it gives no reason; check on that peer that this node is a writer",
         Reason::Access => "it says that this node may not write; ask an admin to check its role",
         Reason::Limit => {
             "the space has reached a limit on feeds or access changes there; upgrade both nodes, \

@@ -15,7 +15,7 @@ use aether_crdt::proto::{
     entry::{AccessOp, Authority, Draft, Entry, FeedPin, Header, Place},
     id::{EntryId, FeedId, SpaceId},
     space::Role,
-    sync::{Message, Row, read_rows, write_rows},
+    sync::{Message, Notice, Row, VERSION, read_rows, write_rows},
     time::{Hybrid, Wall},
 };
 use aether_sim::Draw;
@@ -111,8 +111,12 @@ impl ByzantineWriter {
     }
 
     fn say(&mut self, to: PublicKey, message: &Message) {
+        self.send(to, message.encode());
+    }
+
+    fn send(&mut self, to: PublicKey, bytes: Vec<u8>) {
         let Some(peer) = self.peers.get(&to) else { return };
-        let packet = Packet { stream: peer.stream, what: PacketBody::Message(message.encode()) };
+        let packet = Packet { stream: peer.stream, what: PacketBody::Message(bytes) };
         self.outputs.push_back(Output::Send { to, packet });
     }
 
@@ -153,7 +157,7 @@ impl ByzantineWriter {
             0..=3 => self.show(to),
             4 => {
                 let digest = ByteArray::from([7; 32]);
-                self.say(to, &Message::Hello { version: 1, asks: true, digest, feeds: 9 });
+                self.say(to, &Message::Hello { version: VERSION, asks: true, digest, feeds: 9 });
             }
             5 => {
                 let rows = write_rows(&[Row::empty(self.feed)]).into();
@@ -220,12 +224,13 @@ impl ByzantineWriter {
         self.say(to, &Message::Rows { differing: true, last: true, rows });
     }
 
-    /// Replies with an empty summary, so that the peer sends everything.
+    /// Replies with an empty summary, and asks the peer for everything.
     fn claim_nothing(&mut self, from: PublicKey, rows: &[u8], last: bool) {
         let Ok(Some(rows)) = read_rows(rows) else { return };
         let rows: Vec<Row> = rows.iter().map(|row| Row::empty(row.feed())).collect();
-        let rows = write_rows(&rows).into();
-        self.say(from, &Message::Rows { differing: true, last, rows });
+        let rows = write_rows(&rows);
+        self.say(from, &Message::Rows { differing: true, last, rows: rows.clone().into() });
+        self.send(from, Notice::Want { rows: rows.into(), last, mark: 0 }.encode());
     }
 
     /// Handles a grant. The node writes under its first grant, and sometimes starts a new feed

@@ -70,6 +70,12 @@ fn check_access(world: &World<SpaceSim>, sim: &SpaceSim) {
                 let Some(operations) = operations else { continue };
                 members.extend(access.hold(&pending.pin, operations));
             }
+            for kept in access.missing_kept(member) {
+                let Ok(operations) = store.operations_to(&kept.entry);
+                let Some(operations) = operations else { continue };
+                members.extend(access.hold(&kept.entry, operations));
+                world.sometimes("chain kept");
+            }
         }
         for known in store.catalog().feeds() {
             let status = access.standing(known.id(), known.authority());
@@ -156,7 +162,8 @@ fn end(world: &mut World<SpaceSim>, sim: &SpaceSim, heals: Time) {
 
 fn members_come_and_go(name: &str, with_liar: bool, demanded: &[&'static str]) {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
-    runner.seeds_up_to(24).sometimes(demanded).run(|mut run| {
+    // In seed 36 a feed is void although all members are honest, which keeps make rare.
+    runner.seeds_up_to(24).regressions(&[36]).sometimes(demanded).run(|mut run| {
         let limits = Limits { nodes: 3..=6, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let liar = with_liar.then(|| NodeId(1 + run.draw.below(scenario.nodes - 1)));
@@ -186,6 +193,7 @@ fn replicas_agree_while_members_come_and_go() {
     let demanded = [
         "feed void",
         "feed pinned",
+        "chain kept",
         "written and void",
         "change refused",
         "writer without a grant",

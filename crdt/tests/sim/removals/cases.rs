@@ -1,24 +1,28 @@
 //! Scripted histories, each for one rule.
 
 use aether_crdt::proto::{
+    archive::Record,
     compact,
     directory::DELETED,
-    entry::{Collection, Kind},
-    map::{Action, Edit},
+    entry::{Authority, Collection, Draft, Kind, Place},
+    id::{EntryId, FeedId},
+    map::{self, Action, Edit, Op},
     replica::{Change, Input},
     space::Role,
     time::Wall,
 };
 
 use super::{
-    device::{Device, KEYS, WALL, counter, map},
+    device::{Device, KEYS, WALL, counter, genesis, map},
     editor::NOTE,
     network::{ADMIN, FRIEND, GUEST, Network, OWNER, PHONE, SERVER},
 };
 
+const BOTH_FLAGS: [(bool, bool); 4] = [(false, false), (false, true), (true, false), (true, true)];
+
 /// The friend has written `f` after the phone's `p`, and has then received the phone's `x`. The
 /// owner has seen none of them, and has removed the phone.
-fn built_on() -> Network {
+fn built_on_by_synced_friend() -> Network {
     let mut network = Network::new();
     network.devices[PHONE].write('p');
     network.meet(PHONE, FRIEND);
@@ -29,9 +33,26 @@ fn built_on() -> Network {
     network
 }
 
+/// The same with a friend that was restored since, and so signs no keep.
+fn built_on() -> Network {
+    let mut network = built_on_by_synced_friend();
+    network.devices[FRIEND].mark_restored();
+    network
+}
+
 fn healed(network: &mut Network, online: &[usize]) -> Device {
     let members = network.heal(online);
     network.agreed(&members)
+}
+
+#[test]
+fn all_that_a_synced_writer_accepted_stays_wherever_a_kill_falls() {
+    for rounds in 0..12 {
+        let mut network = built_on_by_synced_friend();
+        network.meet_and_kill(OWNER, FRIEND, rounds);
+        assert_eq!(network.devices[FRIEND].letters(), "pfx", "after {rounds} rounds");
+        assert_eq!(healed(&mut network, &[OWNER, FRIEND]).letters(), "pfx");
+    }
 }
 
 #[test]
@@ -130,7 +151,7 @@ fn what_a_member_overwrote_or_deleted_does_not_return() {
 
 #[test]
 fn a_removed_admins_grantee_has_its_edits_back_with_a_new_grant() {
-    for is_removed_too in [false, true] {
+    for (is_removed_too, is_restored) in BOTH_FLAGS {
         let mut network = Network::new();
         network.admit_guest();
         network.devices[GUEST].write('g');
@@ -143,6 +164,9 @@ fn a_removed_admins_grantee_has_its_edits_back_with_a_new_grant() {
         if is_removed_too {
             network.change(OWNER, GUEST, Change::Remove);
             network.change(OWNER, GUEST, Change::Grant(Role::Writer));
+        }
+        if is_restored {
+            network.devices[GUEST].mark_restored();
         }
         network.meet(OWNER, GUEST);
         network.devices[GUEST].restart(true);
@@ -178,6 +202,7 @@ fn a_lapsed_removal_restores_the_entries_of_an_absent_member() {
     network.meet(FRIEND, PHONE);
     // This entry cites the friend's, so the owner can't take it alone.
     network.devices[PHONE].edit(counter(), Action::Add(2));
+    network.devices[PHONE].mark_restored();
     network.change(ADMIN, FRIEND, Change::Remove);
     network.meet(ADMIN, PHONE);
     assert_eq!(network.devices[PHONE].total(), 2);
@@ -193,6 +218,7 @@ fn a_document_is_whole_when_its_deletion_is_revoked() {
         let edits = vec![Edit::new(*DELETED, *NOTE.id(), Action::Put(Vec::new())).unwrap()];
         network.devices[deleter].handle(Input::Edit { token: 0, edits });
         network.meet(deleter, FRIEND);
+        network.devices[FRIEND].mark_restored();
         for _ in 0..2 {
             let archive = network.devices[OWNER].replica.base_mut().clone();
             network.devices[FRIEND].import(archive);
@@ -217,6 +243,7 @@ fn a_restored_grantee_neither_counts_twice_nor_revives_a_deleted_value() {
     network.meet(OWNER, GUEST);
     network.devices[GUEST].replica = backup;
     network.devices[GUEST].restart(true);
+    network.devices[GUEST].mark_restored();
     let late = healed(&mut network, &[OWNER, GUEST]);
     assert_eq!((late.values().len(), late.total()), (0, 1));
 }
@@ -292,6 +319,22 @@ fn a_removed_member_deletes_nothing_by_signing_another_past() {
     assert_eq!(healed(&mut network, &[OWNER, FRIEND]).values(), [3].into());
 }
 
+/// Returns the guest's put of `[1]` as a reissued feed has it, under the guest's new grant.
+fn reissued_put(network: &Network) -> Record {
+    let guest = &network.devices[GUEST].replica;
+    let old = guest.own().unwrap();
+    let tip = guest.rows()[&old].tips()[0];
+    let original = EntryId { feed: old, number: tip.number, hash: tip.hash }.dot(0);
+    let mut draft = Draft::new();
+    let op = Op::new(*b"", [original], map::Change::Put(vec![1])).unwrap();
+    draft.op(map(), op.encode()).unwrap();
+    let grant = network.devices[OWNER].replica.access().grants(&old.author).next().unwrap().entry;
+    let feed = FeedId { incarnation: old.incarnation + 1, ..old };
+    let place = Place::first(genesis().space_id(), feed, Authority::Grant(grant));
+    let entry = draft.sign(&KEYS[GUEST], place, WALL).unwrap();
+    Record::Entry { header: entry.header().encode(), payload: entry.payload().as_bytes().to_vec() }
+}
+
 #[test]
 fn a_reissued_value_yields_to_a_write_that_its_author_never_sees() {
     for action in [Action::Remove, Action::Put(vec![2])] {
@@ -303,8 +346,10 @@ fn a_reissued_value_yields_to_a_write_that_its_author_never_sees() {
         let expected = network.devices[FRIEND].values();
         network.change(OWNER, ADMIN, Change::Remove);
         network.change(OWNER, GUEST, Change::Grant(Role::Writer));
-        network.meet(OWNER, GUEST);
+        let records = vec![reissued_put(&network)];
+        network.devices[OWNER].handle(Input::Offer { token: 0, records });
         assert_eq!(network.devices[OWNER].values(), [1].into());
+        network.devices[FRIEND].mark_restored();
         assert_eq!(healed(&mut network, &[OWNER, FRIEND]).values(), expected);
         let Ok(dead) = compact::find(network.devices[OWNER].replica.book(), |_, _| {});
         assert!(dead.runs.keys().any(|feed| feed.author == KEYS[GUEST].public()));

@@ -317,7 +317,7 @@ impl History {
 
 fn history(may_lie: bool, run: Run) -> Outcome {
     let mut history = History {
-        network: team(Setting::Checkpointed),
+        network: team(Setting::Granted),
         draw: run.draw,
         may_lie,
         written: BTreeSet::new(),

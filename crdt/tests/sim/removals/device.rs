@@ -30,14 +30,10 @@ pub(super) static KEYS: LazyLock<Vec<SecretKey>> =
 /// The kind of space that a thread's devices have.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Setting {
-    /// Like the next, with replicas that sign keeps and take checkpoints.
-    Checkpointed,
     Granted,
     Private,
     /// A private space whose server is a keeper.
     Kept,
-    /// The same, with replicas that sign keeps.
-    Keeping,
 }
 
 thread_local! {
@@ -45,7 +41,7 @@ thread_local! {
 }
 
 pub(super) fn genesis() -> Genesis {
-    let mode = if SETTING.get() <= Setting::Granted { Mode::Granted } else { Mode::Private };
+    let mode = if SETTING.get() == Setting::Granted { Mode::Granted } else { Mode::Private };
     Genesis::new(mode, [7; 16], "notes", [KEYS[OWNER_KEY].public()]).unwrap()
 }
 
@@ -79,9 +75,7 @@ fn open(number: usize, disk: Disk, tips: impl IntoIterator<Item = EntryId>) -> R
     // A device that has written draws other feed ids after its restart.
     let mut seed = [u8::try_from(number).unwrap(); 32];
     seed[..8].copy_from_slice(&(disk.len() as u64).to_be_bytes());
-    let replica = Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap();
-    let keeps = matches!(SETTING.get(), Setting::Keeping | Setting::Checkpointed);
-    let mut replica = if keeps { replica.keeping() } else { replica.asking() };
+    let mut replica = Replica::open(Config::default(), genesis(), keys, seed, disk, tips).unwrap();
     replica.handle(Time::ZERO, Input::Wall(WALL));
     replica
 }
@@ -115,6 +109,12 @@ impl Device {
         self.editor = None;
         self.outbox.clear();
         self.tick();
+    }
+
+    /// Has the device take its disk for a restored copy. It signs no keeps until it has synced.
+    pub(super) fn mark_restored(&mut self) {
+        self.replica.note_restored();
+        self.handle(Input::Timeout);
     }
 
     /// Handles an input. Returns whether it was a write that is now acknowledged.

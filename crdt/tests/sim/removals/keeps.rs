@@ -71,7 +71,7 @@ impl Device {
 
 /// Returns devices that have all completed their first sync.
 fn family() -> Network {
-    SETTING.set(Setting::Keeping);
+    SETTING.set(Setting::Kept);
     let mut network = Network::new();
     [OWNER, ADMIN, PHONE, FRIEND].into_iter().for_each(|device| network.meet(device, SERVER));
     network
@@ -310,21 +310,6 @@ fn a_new_device_keeps_nothing_before_its_first_sync() {
     new.import(network.devices[FRIEND].replica.base_mut().clone());
     new.import(network.devices[OWNER].replica.base_mut().clone());
     assert!(!new.replica.access().has_keeps() && new.restore());
-}
-
-#[test]
-fn beside_an_older_member_nothing_is_kept_and_it_is_sent_no_keep() {
-    let (mut network, _) = expelled_behind(PHONE);
-    SETTING.set(Setting::Kept);
-    network.devices[SERVER].restart(false);
-    network.meet(PHONE, SERVER);
-    network.meet(OWNER, PHONE);
-    assert!(!network.devices[PHONE].shows(1));
-    assert!(network.devices[PHONE].restore());
-    network.meet_and(PHONE, SERVER, |phone| assert!(!phone.replica.problems(phone.now).is_empty()));
-    assert!(
-        network.devices[PHONE].shows(1) && !network.devices[SERVER].replica.access().has_keeps()
-    );
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn found() -> Vec<Replica<Disk>> {
     let mut owner = Device::new(OWNER);
     let roles = [Role::Admin, Role::Admin, Role::Writer, Role::Writer, Role::Reader];
     for (key, role) in KEYS.iter().zip(roles) {
-        if role == Role::Reader && SETTING.get() >= Setting::Kept {
+        if role == Role::Reader && SETTING.get() == Setting::Kept {
             owner.grant_keeper(SERVER);
             continue;
         }
@@ -175,7 +175,7 @@ impl Network {
     /// returns that device.
     pub(super) fn agreed(&mut self, members: &[usize]) -> Device {
         // Only a member's key opens a private archive.
-        let mut late = founded(if SETTING.get() <= Setting::Granted { DEVICES } else { SERVER });
+        let mut late = founded(if SETTING.get() == Setting::Granted { DEVICES } else { SERVER });
         late.now = self.devices[OWNER].now;
         late.import(self.devices[OWNER].replica.base_mut().clone());
         late.tick();

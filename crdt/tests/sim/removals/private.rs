@@ -222,8 +222,8 @@ impl History {
     }
 }
 
-fn history(setting: Setting, run: Run) -> Outcome {
-    SETTING.set(setting);
+fn history(run: Run) -> Outcome {
+    SETTING.set(Setting::Kept);
     let mut history = History {
         network: Network::new(),
         draw: run.draw,
@@ -250,12 +250,5 @@ fn the_expelled_read_nothing_new_and_members_agree() {
         // In 2314 a removal pins a fork. In the others a third branch evicts a removal.
         .regressions(&[894, 1844, 2314, 5227, 8892])
         .sometimes(&["discarded", "forked", "kept from a former reader", "newcomer"])
-        .run(|run| history(Setting::Kept, run));
-}
-
-#[test]
-fn the_same_holds_with_keeps() {
-    Runner::new(env!("CARGO_PKG_NAME"), "the_same_holds_with_keeps")
-        .seeds_up_to(6)
-        .run(|run| history(Setting::Keeping, run));
+        .run(history);
 }

@@ -15,7 +15,6 @@ use crate::log::proto::{
 
 /// The access status of a feed, which determines the entries that are retained.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "Standing")]
 pub enum FeedStatus {
     /// The feed is dropped, and none of its entries are accepted.
     Void(Void),

@@ -6,7 +6,7 @@ use aether_core::PublicKey;
 
 use crate::log::proto::{entry::Authority, id::FeedId};
 
-/// The number of feeds per author and authority that every release retains.
+/// The least number of feeds per author and authority that a replica retains.
 pub const MAX_INCARNATIONS: usize = 1_024;
 
 /// The feeds to store: for each author and authority, a limited number of feeds with the smallest
@@ -21,8 +21,6 @@ pub const MAX_INCARNATIONS: usize = 1_024;
 pub struct Incarnations {
     feeds: BTreeMap<(PublicKey, Authority), BTreeSet<u64>>,
     limit: usize,
-    /// The number of feeds after their author's first [`MAX_INCARNATIONS`].
-    late: usize,
 }
 
 impl Default for Incarnations {
@@ -33,7 +31,6 @@ impl Default for Incarnations {
 
 /// The outcome of checking a new feed against the limit on feeds per author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "Began")]
 pub enum FeedAdmission {
     /// The feed is retained.
     Kept,
@@ -45,7 +42,7 @@ pub enum FeedAdmission {
 
 impl Incarnations {
     pub(crate) const fn with_limit(limit: usize) -> Self {
-        Self { feeds: BTreeMap::new(), limit, late: 0 }
+        Self { feeds: BTreeMap::new(), limit }
     }
 
     pub(crate) const fn limit(&self) -> usize {
@@ -56,18 +53,6 @@ impl Incarnations {
     pub(crate) fn most_of(&self, author: PublicKey) -> usize {
         let from = self.feeds.range((author, Authority::Genesis)..);
         from.take_while(|((of, _), _)| *of == author).map(|(_, all)| all.len()).max().unwrap_or(0)
-    }
-
-    /// Whether any feed is [late](Self::is_late).
-    pub(crate) const fn has_late(&self) -> bool {
-        self.late > 0
-    }
-
-    /// Whether a feed comes after its author's first [`MAX_INCARNATIONS`].
-    pub(crate) fn is_late(&self, feed: FeedId, authority: Authority) -> bool {
-        let known = self.feeds.get(&(feed.author, authority));
-        let first_late = known.and_then(|known| known.iter().nth(MAX_INCARNATIONS));
-        first_late.is_some_and(|first| feed.incarnation >= *first)
     }
 
     /// Returns the outcome for a feed written under `authority`, without inserting it.
@@ -94,11 +79,9 @@ impl Incarnations {
             return admission;
         }
         let known = self.feeds.entry((feed.author, authority)).or_default();
-        let is_new = known.insert(feed.incarnation);
+        known.insert(feed.incarnation);
         if let FeedAdmission::Instead(other) = admission {
             known.remove(&other.incarnation);
-        } else if is_new && known.len() > MAX_INCARNATIONS {
-            self.late += 1;
         }
         admission
     }
@@ -108,9 +91,7 @@ impl Incarnations {
     pub fn remove(&mut self, feed: FeedId, authority: Authority) {
         let key = (feed.author, authority);
         let Some(known) = self.feeds.get_mut(&key) else { return };
-        if known.remove(&feed.incarnation) && known.len() >= MAX_INCARNATIONS {
-            self.late -= 1;
-        }
+        known.remove(&feed.incarnation);
         if known.is_empty() {
             self.feeds.remove(&key);
         }

@@ -88,14 +88,9 @@ impl Access {
         self.kept(member).map(|(tip, _)| tip).filter(is_missing).collect()
     }
 
-    /// Whether any keep is stored, which earlier releases can't read.
+    /// Whether any keep is stored.
     pub fn has_keeps(&self) -> bool {
         !self.keeps.by_id.is_empty()
-    }
-
-    /// Whether a stored keep begins this feed.
-    pub(crate) fn is_keep_feed(&self, feed: FeedId) -> bool {
-        self.keeps.by_id.range(first_of(feed)..).next().is_some_and(|(id, _)| id.feed == feed)
     }
 
     /// Returns the number of stored keeps that a member has signed.

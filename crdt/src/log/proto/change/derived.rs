@@ -12,7 +12,7 @@
 //!
 //! The actor is the first 16 bytes of BLAKE3, context `aether 2026-12 derived actor v1`, over the
 //! chunk from its number of dependencies on, without the 16 bytes of the actor. An operation that
-//! breaks these rules is ignored. It doesn't invalidate its entry, which older releases accept.
+//! breaks these rules is ignored. It doesn't invalidate its entry.
 
 use aether_core::Domain;
 

@@ -300,7 +300,6 @@ pub enum HeaderError {
 /// The reason a header can't follow another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[doc(alias = "Broken")]
 pub enum ChainError {
     /// Another space, author or incarnation.
     #[error("the headers belong to different feeds")]
@@ -319,7 +318,6 @@ pub enum ChainError {
 /// The reason a header isn't allowed in a space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[doc(alias = "Misfit")]
 pub enum SpaceRuleError {
     /// The header belongs to another space.
     #[error("the header belongs to a different space")]

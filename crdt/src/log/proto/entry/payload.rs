@@ -85,6 +85,7 @@ impl Collection {
     }
 
     /// Returns the collection's id.
+    #[doc(hidden)]
     pub const fn id(&self) -> &CollectionId {
         &self.id
     }

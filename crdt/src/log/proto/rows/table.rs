@@ -24,6 +24,7 @@ pub(crate) enum Table {
     Spares = 25,
     SpareChanges = 26,
     UncheckedDocuments = 27,
+    /// Only read, by a migration.
     Shelved = 28,
     Traces = 29,
     Repairs = 30,
@@ -86,7 +87,8 @@ impl PrivateTable {
 #[repr(u8)]
 pub(crate) enum KeepingTable {
     AwaitsFirstSync = 0,
-    OlderPeers = 1,
+    /// Only deleted, by a migration.
+    PeerVersions = 1,
 }
 
 impl KeepingTable {

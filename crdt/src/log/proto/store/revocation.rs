@@ -459,7 +459,7 @@ pub(super) fn pack(entry: &Entry) -> Vec<u8> {
     writer.finish()
 }
 
-pub(super) fn unpack(value: &[u8]) -> Entry {
+pub(crate) fn unpack(value: &[u8]) -> Entry {
     let mut reader = Reader::new(value);
     let len = reader.u32().expect("rows written by this store are well-formed");
     let (header, payload) = reader.rest().split_at(usize::try_from(len).unwrap_or(usize::MAX));

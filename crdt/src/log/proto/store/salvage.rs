@@ -28,7 +28,6 @@ pub(crate) const PAGES: [u8; 2] = super::checkpoints::PAGES;
 
 /// A salvaged row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "Left")]
 pub enum Salvaged {
     /// The header of an entry.
     Entry {
@@ -98,5 +97,3 @@ pub fn entry<B: Base>(
     let payload = pages::part(rows, position, 0..len)?;
     Ok(payload.map(|payload| Record::Entry { header, payload }))
 }
-
-pub use crate::earlier::log_store_salvage::*;

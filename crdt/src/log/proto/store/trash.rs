@@ -5,7 +5,7 @@
 //!
 //! | bytes | a row of the table 32, whose key ends with the feed (40) |
 //! |---|---|
-//! | 8 | since when a writer knows of the latest loss, in milliseconds; 0 until one does |
+//! | 8 | when a writer first saw these entries revoked, in milliseconds; 0 until one has |
 //! | 8 | the bytes of the entries |
 //! | 176 each | a chain: its last entry and authority (160), its length (8) and last time (8) |
 
@@ -64,7 +64,7 @@ impl TrashedChain {
 /// What the trash has of one feed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trashed {
-    /// Since when a writer knows of the latest loss.
+    /// When a writer first saw these entries revoked.
     since: Option<Wall>,
     bytes: u64,
     chains: Vec<TrashedChain>,
@@ -180,6 +180,21 @@ impl<R: Rows> EntryStore<R> {
         self.stage(entry)
     }
 
+    /// Stores a feed's credential if only the trash has its first entry. Peers need the credential
+    /// to accept the entries that cite the feed.
+    pub(crate) fn save_trashed_credential(&mut self, feed: &FeedId) -> Result<(), R::Error> {
+        let is_retained = self.known(feed).is_some_and(|known| !known.feed.tips().is_empty());
+        if is_retained || self.credential(feed)?.is_some() {
+            return Ok(());
+        }
+        let first = scan_prefix(&self.rows, &layout::staged_of(feed)).next().transpose()?;
+        let first = first.map(|(_, value)| unpack(&value));
+        match first.filter(|entry| entry.header().number() == 1) {
+            Some(entry) => self.keep_credential(entry.header()),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the trashed entries of a feed, parents before children.
     pub(crate) fn trashed(&self, feed: &FeedId) -> Result<Vec<EntryId>, R::Error> {
         if !self.trash.has(feed) {
@@ -290,14 +305,8 @@ impl<R: Rows> EntryStore<R> {
         Ok(chains)
     }
 
-    /// Takes over what earlier releases kept of revoked entries: other authors' in the table 28,
-    /// and local ones among the staged entries.
-    pub(crate) fn import_earlier_trash(&mut self) -> Result<(), R::Error> {
-        let shelf = scan_prefix(&self.rows, &Table::Shelved.prefix());
-        for (row, value) in shelf.collect::<Result<Vec<_>, _>>()? {
-            self.put_in_trash(&unpack(&value), Authority::Genesis)?;
-            self.rows.delete(&row)?;
-        }
+    /// Counts the staged entries of local feeds as trash.
+    pub(crate) fn trash_own_staged(&mut self) -> Result<(), R::Error> {
         let own = self.own.iter().flat_map(|author| self.catalog.of(author));
         for feed in own.filter(|feed| !self.trash.has(feed)).collect::<Vec<_>>() {
             if scan_prefix(&self.rows, &layout::staged_of(&feed)).next().transpose()?.is_some() {

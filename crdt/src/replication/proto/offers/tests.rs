@@ -1,9 +1,6 @@
 //! Every order in which two nodes open a space, close it and receive each other's frames.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    mem,
-};
+use std::collections::{BTreeSet, VecDeque};
 
 use super::*;
 
@@ -28,11 +25,9 @@ enum Frame {
     },
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Node {
-    /// `None` for version 1, which only has `remembers_offer`.
-    offers: Option<Offers<()>>,
-    remembers_offer: bool,
+    offers: Offers<()>,
     speaks_first: bool,
     changes: u8,
     session: u8,
@@ -42,6 +37,11 @@ struct Node {
 }
 
 impl Node {
+    fn new(room: usize, speaks_first: bool) -> Self {
+        let offers = Offers::new(room);
+        Self { offers, speaks_first, changes: 0, session: 0, expected: None, sent: VecDeque::new() }
+    }
+
     fn is_open(&self) -> bool {
         self.changes % 2 == 1
     }
@@ -71,17 +71,9 @@ impl Node {
 
     fn open_or_close(&mut self) {
         self.changes += 1;
-        let is_open = self.is_open();
-        if let Some(offers) = &mut self.offers {
-            let steps = if is_open { offers.open((), TAG) } else { offers.close(&TAG) };
-            self.follow(steps);
-        } else if !is_open {
-            self.take(&[Step::End, Step::Stop]);
-        } else if mem::take(&mut self.remembers_offer) {
-            self.take(&[Step::Offer, Step::Start]);
-        } else {
-            self.take(&[Step::Offer]);
-        }
+        let steps =
+            if self.is_open() { self.offers.open((), TAG) } else { self.offers.close(&TAG) };
+        self.follow(steps);
     }
 
     fn receive(&mut self, frame: Frame) -> Result<(), &'static str> {
@@ -93,10 +85,7 @@ impl Node {
             let answer = Frame::Message { number: number + 1, from: self.session, to: Some(from) };
             self.sent.extend((number + 1 < MESSAGES).then_some(answer));
         }
-        let Some(offers) = &mut self.offers else {
-            self.receive_as_version_1(frame);
-            return Ok(());
-        };
+        let offers = &mut self.offers;
         let steps = match frame {
             Frame::Offer => offers.on_offer(&TAG),
             Frame::End => offers.on_end(PREFIX),
@@ -110,22 +99,11 @@ impl Node {
         self.follow(steps);
         Ok(())
     }
-
-    fn receive_as_version_1(&mut self, frame: Frame) {
-        match frame {
-            Frame::Offer if self.is_open() => self.take(&[Step::Start]),
-            Frame::Offer => self.remembers_offer = true,
-            Frame::End if self.expected.is_some() => self.take(&[Step::Stop, Step::Offer]),
-            Frame::End => self.remembers_offer = false,
-            _ => {}
-        }
-    }
 }
 
-/// Visits every state. Each node has room for so many offers, or runs version 1.
-fn explore(room: [Option<usize>; 2]) -> Result<(), &'static str> {
-    let mut start = room.map(|room| Node { offers: room.map(Offers::new), ..Node::default() });
-    start[0].speaks_first = true;
+/// Visits every state. Each node has room for so many offers.
+fn explore(room: [usize; 2]) -> Result<(), &'static str> {
+    let start = [Node::new(room[0], true), Node::new(room[1], false)];
     let mut seen = BTreeSet::new();
     let mut unvisited = vec![start];
     while let Some(nodes) = unvisited.pop() {
@@ -148,14 +126,8 @@ fn explore(room: [Option<usize>; 2]) -> Result<(), &'static str> {
             }
             let mut next = nodes.clone();
             let Some(frame) = next[1 - side].sent.pop_front() else { continue };
-            // The driver then replaces the link, which leads back to the start.
-            let is_ambiguous = frame == Frame::End
-                && room[1 - side].is_none()
-                && next[side].offers.as_ref().is_some_and(|offers| offers.is_unconfirmed(PREFIX));
-            if !is_ambiguous {
-                next[side].receive(frame)?;
-                unvisited.push(next);
-            }
+            next[side].receive(frame)?;
+            unvisited.push(next);
         }
     }
     Ok(())
@@ -164,17 +136,6 @@ fn explore(room: [Option<usize>; 2]) -> Result<(), &'static str> {
 #[test]
 fn sessions_pair_up_in_every_order_even_if_offers_are_forgotten() {
     for room in [[1, 1], [0, 1], [1, 0], [0, 0]] {
-        assert_eq!(explore(room.map(Some)), Ok(()), "{room:?}");
+        assert_eq!(explore(room), Ok(()), "{room:?}");
     }
-}
-
-#[test]
-fn sessions_pair_up_with_version_1_in_every_order() {
-    assert_eq!(explore([Some(1), None]), Ok(()));
-    assert_eq!(explore([None, Some(1)]), Ok(()));
-}
-
-#[test]
-fn the_search_finds_the_fault_between_two_nodes_of_version_1() {
-    assert_eq!(explore([None, None]), Err("a message reached the wrong session"));
 }

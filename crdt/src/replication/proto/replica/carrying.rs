@@ -1,5 +1,6 @@
-//! Upholding the remaining members' edits when access control revokes entries that no
-//! [keep](super::keeping) covers, as beside a member of an earlier release.
+//! Preserving the remaining members' edits when access control revokes entries that no
+//! [keep](super::keeping) covers. That happens on a replica that may only read, on one that hasn't
+//! completed its first sync, and if a limit refuses the keep.
 //!
 //! A replica does so by writing entries, so the state stays a function of the entries. It writes
 //! them within the input that revokes, so that neither a reader nor a crash finds the edits gone.
@@ -9,7 +10,7 @@
 //!   entries, but copy or forward the ones that they need too.
 //! - It [removes again](overwriting) the map values that were overwritten by way of revoked
 //!   operations, or likewise sends those to its peers.
-//! - It [reissues](super::reissuing) its own entries if they were revoked with its grant.
+//! - It [keeps](super::regranting) its own entries if they were revoked with its grant.
 //!
 //! Several replicas may do the same repair, which has the effect of one.
 //!
@@ -27,7 +28,7 @@ use std::{collections::BTreeMap, time::Duration};
 use aether_core::{Hash, Time};
 
 use super::{
-    clock::WallClock, reissuing::reissue, restating::Withdrawals, signers::Signers,
+    clock::WallClock, regranting::keep_own_feeds, restating::Withdrawals, signers::Signers,
     space_log::SpaceLog, writer::Writer,
 };
 use crate::log::proto::{
@@ -106,7 +107,9 @@ impl Carrying {
         signs_keeps: bool,
     ) -> Result<(), B::Error> {
         self.access_ops = writer.access().len();
-        reissue(writer, signs_keeps)?;
+        if signs_keeps {
+            keep_own_feeds(writer)?;
+        }
         let store = writer.store_mut();
         if store.traces().lacks_repairs() {
             store.traces_mut().request_search()?;

@@ -10,7 +10,7 @@
 use std::mem;
 
 use aether_core::{
-    PublicKey, SecretKey, Time,
+    SecretKey, Time,
     wire::{Reader, WireError, Writer},
 };
 
@@ -108,11 +108,6 @@ impl<B: Base> Replica<B> {
         self.checkpointing.shared_key.as_ref()
     }
 
-    /// Returns a remaining member that has run an earlier release in the last 30 days.
-    pub fn older_member(&self, now: Time) -> Option<PublicKey> {
-        self.keeping.older_member(&self.log, self.clock.at(now))
-    }
-
     /// Returns the last survey. What was added since then counts as live.
     pub const fn survey(&self) -> Survey {
         let survey = self.checkpointing.survey;
@@ -170,7 +165,7 @@ impl<B: Base> Replica<B> {
 
     /// Whether this node should sign a checkpoint unasked, because that at least halves the space.
     /// A private space keeps its dead values, which are its trash.
-    pub fn should_sign(&self, now: Time, selection: &Selection) -> bool {
+    pub fn should_sign(&self, selection: &Selection) -> bool {
         // Of the members that share the key, the one with the lowest goes first.
         let is_first = self.owns() || self.peers().all(|peer| peer > self.signers.me());
         let least = MIN_DEAD_BYTES.max(selection.survey().live) * if is_first { 1 } else { 3 };
@@ -179,7 +174,6 @@ impl<B: Base> Replica<B> {
             && self.checkpoint_key().is_some()
             && !self.genesis().is_private()
             && !self.doubt.lasts()
-            && self.older_member(now).is_none()
     }
 
     /// Whether a value may be missing here because a checkpoint has dropped it, while the entry

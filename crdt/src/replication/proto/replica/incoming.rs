@@ -55,11 +55,6 @@ impl<B: Base> Replica<B> {
             Some(Message::Hello { version, asks, digest, .. }) => {
                 let theirs = Hash::from_bytes(digest.into());
                 session.on_hello(&mut cx, version, asks, theirs)?;
-                let wall = cx.wall;
-                let reads_keeps = session.reads_keeps();
-                self.keeping
-                    .on_hello(&mut self.log, wall, from, reads_keeps)
-                    .map_err(IngestError::Rows)?;
                 self.sessions.review_sources();
                 if self.synced.digest() == theirs {
                     self.on_equal(now, from).map_err(IngestError::Rows)?;
@@ -234,7 +229,7 @@ impl<B: Base> Replica<B> {
             Record::Entry { header, payload } if header.is_empty() => self.on_page(now, payload),
             Record::Entry { header, payload } => {
                 self.repairs.carrying.hold_if_revoked(now, &mut self.log, &header, &payload);
-                let may_be_revoked = self.keeping.is_enabled() && !self.log.access().is_empty();
+                let may_be_revoked = !self.log.access().is_empty();
                 let spare = if may_be_revoked { payload.clone() } else { Vec::new() };
                 Ok(match self.offer(now, &header, payload)? {
                     Intake::Accepted(_, placed) if placed.is_kept() => Some(true),

@@ -1,9 +1,9 @@
-//! Signing keeps, and looking after the trash. See rule 21 of the [module](super).
+//! Signing keeps, the retention records that preserve revoked entries, and maintaining the trash.
+//! See rule 21 of the [module](super).
 //!
 //! | first bytes | rest of the key | value |
 //! |---|---|---|
 //! | 33, 0 | | nothing: the replica is new or restored, and hasn't completed a sync since |
-//! | 33, 1 | peer (32) | when its hello last showed an earlier release, in milliseconds (8) |
 //!
 //! What an admin's removal revokes stays in the trash until a compaction, since an owner may yet
 //! void that removal. A node's own revoked entries stay there until they count again.
@@ -14,105 +14,52 @@ use aether_core::{PublicKey, Time};
 
 use super::{
     Replica,
-    space_log::SpaceLog,
+    regranting::keep_own_feeds,
     writer::{Writer, unless_refused},
 };
 use crate::log::proto::{
     entry::KeptTip,
-    rows::{Base, KeepingTable, Rows, scan_prefix},
-    store::{RETENTION, TrashedChain},
+    rows::{Base, KeepingTable, Rows},
+    store::{EntryStore, TrashedChain},
     time::Wall,
 };
 
 const AWAITS_FIRST_SYNC: [u8; 2] = KeepingTable::AwaitsFirstSync.prefix();
-const OLDER_PEERS: [u8; 2] = KeepingTable::OlderPeers.prefix();
 
-/// Maximum number of older peers that are remembered.
-const MAX_OLDER: usize = 256;
 /// The number of its keeps at which a node signs no more for what others have cited.
 const MAX_KEEPS_FOR_OTHERS: usize = 1024;
-/// How often the trash is checked for expiry, and an older peer is noted again.
+/// How often the trash is checked for expiry.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// What decides whether this node signs keeps by itself.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keeping {
-    is_enabled: bool,
-    /// A replica that is new would keep whatever a removed member shows it first.
+    /// Set while the replica is new or restored. Until it has synced, it can't tell which entries
+    /// the members had accepted, and would preserve whatever a removed member sends it first.
     awaits_first_sync: bool,
-    /// Whether the rows say so.
+    /// Whether that is stored.
     is_awaiting_stored: bool,
-    /// The peers that can't read keeps, with when they were last seen.
-    older: BTreeMap<PublicKey, Wall>,
     next_review: Time,
 }
 
 impl Keeping {
-    pub(super) fn load<R: Rows>(rows: &R) -> Result<Self, R::Error> {
-        const WELL_FORMED: &str = "rows written by this store are well-formed";
-        let mut older = BTreeMap::new();
-        for found in scan_prefix(rows, &OLDER_PEERS) {
-            let (row, value) = found?;
-            let seen = u64::from_be_bytes(*value.last_chunk().expect(WELL_FORMED));
-            let peer = PublicKey::from_bytes(*row.last_chunk().expect(WELL_FORMED));
-            older.insert(peer, Wall::from_millis(seen));
-        }
-        let awaits = rows.get(&AWAITS_FIRST_SYNC)?.is_some();
-        Ok(Self { awaits_first_sync: awaits, is_awaiting_stored: awaits, older, ..Self::default() })
-    }
-
-    pub(super) const fn is_enabled(&self) -> bool {
-        self.is_enabled
+    pub(super) fn load<R: Rows>(store: &EntryStore<R>) -> Result<Self, R::Error> {
+        let is_awaiting_stored = store.rows().get(&AWAITS_FIRST_SYNC)?.is_some();
+        let awaits_first_sync = is_awaiting_stored || store.catalog().feeds().is_empty();
+        Ok(Self { awaits_first_sync, is_awaiting_stored, ..Self::default() })
     }
 
     pub(super) const fn await_sync(&mut self) {
-        self.awaits_first_sync = self.is_enabled;
-    }
-
-    /// Notes whether a peer's hello has shown that it reads keeps.
-    pub(super) fn on_hello<B: Base>(
-        &mut self,
-        log: &mut SpaceLog<B>,
-        wall: Wall,
-        peer: PublicKey,
-        reads_keeps: bool,
-    ) -> Result<(), B::Error> {
-        let row = |peer: &PublicKey| [&OLDER_PEERS[..], peer.as_bytes()].concat();
-        let is_noted = self.older.get(&peer).is_some_and(|at| wall.since(*at) < REVIEW_INTERVAL);
-        if reads_keeps && self.older.remove(&peer).is_some() {
-            return log.store_mut().rows_mut().delete(&row(&peer));
-        }
-        if reads_keeps || is_noted || !self.is_enabled || !log.may_read(&peer) {
-            return Ok(());
-        }
-        self.older.insert(peer, wall);
-        if self.older.len() > MAX_OLDER
-            && let Some((&oldest, _)) = self.older.iter().min_by_key(|(_, at)| **at)
-        {
-            self.older.remove(&oldest);
-            log.store_mut().rows_mut().delete(&row(&oldest))?;
-        }
-        log.store_mut().rows_mut().put(row(&peer), wall.as_millis().to_be_bytes().to_vec())
+        self.awaits_first_sync = true;
     }
 
     /// Whether this node signs keeps by itself now.
     pub(super) fn signs<B: Base>(&self, writer: &Writer<'_, B>) -> bool {
-        self.is_enabled
-            && !self.awaits_first_sync
-            && writer.may_write()
-            && self.older_member(writer.log, writer.wall).is_none()
+        !self.awaits_first_sync && writer.may_write()
     }
 
-    /// Returns a remaining member that has lately run an earlier release.
-    pub(super) fn older_member<B: Base>(&self, log: &SpaceLog<B>, wall: Wall) -> Option<PublicKey> {
-        let access = log.access();
-        let remains =
-            |peer: &PublicKey| access.has_grant(peer) || access.removals_of(*peer).next().is_none();
-        let recent = self.older.iter().filter(|(_, at)| wall.since(**at) < RETENTION);
-        recent.map(|(peer, _)| *peer).find(|peer| log.may_read(peer) && remains(peer))
-    }
-
-    /// Keeps what access control is about to revoke, if this node may, and then lets it go ahead.
+    /// Signs a keep for the entries that are about to be revoked, if this node may, and then
+    /// applies the revocation.
     pub(super) fn keep_accepted<B: Base>(
         &self,
         writer: &mut Writer<'_, B>,
@@ -131,19 +78,6 @@ impl Keeping {
 }
 
 impl<B: Base> Replica<B> {
-    /// Makes the replica uphold what it has accepted when a removal arrives, and exchange keeps and
-    /// reports of its trash with peers (rule 21). It also [asks](Self::asking) for entries.
-    #[must_use]
-    pub fn keeping(mut self) -> Self {
-        self.keeping.is_enabled = true;
-        if self.log.store().catalog().feeds().is_empty() {
-            self.keeping.await_sync();
-        }
-        self.log.defer_cuts();
-        self.sessions.exchange_keeps();
-        self.asking()
-    }
-
     /// Returns the revoked chains that a [keep](Self::keep) would bring back, from this replica
     /// or from a connected one.
     ///
@@ -193,7 +127,14 @@ impl<B: Base> Replica<B> {
             self.log.expire_trash(wall)?;
         }
         self.log.store_mut().describe_trash()?;
+        let awaited_first_sync = self.keeping.awaits_first_sync;
         self.review_first_sync()?;
+        let (mut writer, _, keeping) = self.writer_with_repairs(now);
+        if awaited_first_sync && keeping.signs(&writer) {
+            keep_own_feeds(&mut writer)?;
+            keeping.keep_accepted(&mut writer)?;
+            writer.store_mut().describe_trash()?;
+        }
         if self.log.has_revoked_citations() && self.sessions.is_caught_up(&self.synced) {
             self.keep_cited(now)?;
         }

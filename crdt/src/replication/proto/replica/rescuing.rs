@@ -2,7 +2,7 @@
 //!
 //! A disk that is rolled back to a snapshot can look exactly as after an ordinary stop, so an
 //! honest node can fork. Documents then use one branch. The node writes the changes of the other
-//! branch again, and all that were built on them. These are ordinary changes for every release.
+//! branch again, and all that were built on them. These are ordinary changes.
 //!
 //! It does so whenever it has caught up with a peer, and so has what it may have rescued before.
 //! Forks of other authors cause no work.

@@ -23,10 +23,6 @@ pub(super) fn restate<B: Base>(
     let mut last = None;
     for id in entries {
         let own = writer.own_feed();
-        // Older releases refuse a late feed, so they would drop the values without a copy.
-        if writer.authority_of(own).is_ok_and(|by| writer.log.incarnations().is_late(own, by)) {
-            break;
-        }
         for draft in writer.store().restatement(id, &own)? {
             last = Some(writer.write(draft, &[id.feed])?);
         }

@@ -37,16 +37,9 @@ use super::{
 use crate::{
     log::proto::{id::FeedId, rows::Base, time::Wall},
     replication::proto::sync::{
-        MAX_ROWS, Message, ReceiveWindow, Row, RowBuffer, read_rows, write_rows,
+        MAX_ROWS, Message, ReceiveWindow, Row, RowBuffer, VERSION, read_rows, write_rows,
     },
 };
-
-/// The protocol version that has notices.
-const VERSION: u8 = 2;
-/// The one in which a replica asks for the entries that it lacks.
-const ASKING_VERSION: u8 = 3;
-/// The one that has keeps, checkpoints, and reports of the trash.
-const KEEPING_VERSION: u8 = 4;
 
 /// Delay before a hello that announces changes. A random jitter of up to the same length is
 /// added. By then, most peers have received the entries from the author.
@@ -85,10 +78,10 @@ impl<B: Base> Context<'_, B> {
         self.now + IDLE_INTERVAL + self.random.jitter(IDLE_INTERVAL / 2)
     }
 
-    fn hello(&self, version: u8, asks: bool) -> Message {
+    fn hello(&self, asks: bool) -> Message {
         let digest = ByteArray::from(*self.synced.digest().as_bytes());
         let feeds = u32::try_from(self.synced.rows().len()).unwrap_or(u32::MAX);
-        Message::Hello { version, asks, digest, feeds }
+        Message::Hello { version: VERSION, asks, digest, feeds }
     }
 }
 
@@ -143,8 +136,8 @@ pub(super) struct Session {
     peer: PublicKey,
     /// The session's number, unique within the replica.
     number: u64,
-    /// The protocol version that this side states.
-    version: u8,
+    /// Whether the peer's first hello has arrived.
+    is_greeted: bool,
     claims: Claims,
     announcing: Announcing,
     receiving: ReceiveWindow,
@@ -201,9 +194,9 @@ pub struct SyncPeer {
 }
 
 impl Session {
-    pub(super) fn new(now: Time, (peer, number): SessionId, may_read: bool, asks: bool) -> Self {
+    pub(super) fn new(now: Time, (peer, number): SessionId, may_read: bool) -> Self {
         Self {
-            version: if asks { ASKING_VERSION } else { VERSION },
+            is_greeted: false,
             claims: Claims::default(),
             announcing: Announcing::default(),
             peer,
@@ -236,9 +229,8 @@ impl Session {
         self.may_read
     }
 
-    /// Whether both sides ask for the entries that they lack.
-    pub(super) fn is_asking(&self) -> bool {
-        self.version >= ASKING_VERSION && self.progress.version >= Some(ASKING_VERSION)
+    pub(super) const fn is_greeted(&self) -> bool {
+        self.is_greeted
     }
 
     pub(super) fn status(&self, synced: &Synced) -> SyncPeer {
@@ -325,7 +317,7 @@ impl Session {
         self.deferrals = 0;
         self.due = cx.next_idle_hello();
         self.reply_deadline = cx.now + REPLY_TIMEOUT;
-        cx.outbox.send(self.peer, cx.hello(self.version, true));
+        cx.outbox.send(self.peer, cx.hello(true));
     }
 
     pub(super) fn on_hello<B: Base>(
@@ -335,12 +327,14 @@ impl Session {
         asks: bool,
         theirs: Hash,
     ) -> Result<(), IngestError<B::Error>> {
-        self.progress.version = Some(version);
+        if version < VERSION {
+            return Err(Fault::Version.into());
+        }
+        self.is_greeted = true;
         let is_equal = cx.synced.digest() == theirs;
-        let due = cx.next_idle_hello();
         let own = PushCursor::synced(cx);
+        let due = cx.next_idle_hello();
         if is_equal {
-            self.due = due;
             self.sending.confirmed = self.sending.confirmed.max(own.tip.number);
             if self.sending.walkers.is_empty() {
                 self.push_from(own);
@@ -368,7 +362,7 @@ impl Session {
         self.awaits_diff = !is_equal;
         self.advertised = Some(PushCursor::synced(cx));
         self.reply_deadline = cx.now + REPLY_TIMEOUT;
-        cx.outbox.send(self.peer, cx.hello(self.version, false));
+        cx.outbox.send(self.peer, cx.hello(false));
         if !is_equal {
             let rows: Vec<Row> =
                 cx.synced.rows().values().filter(|_| self.may_read).cloned().collect();
@@ -460,7 +454,7 @@ impl Session {
         all.map(row).collect()
     }
 
-    /// Starts sending the entries that the peer is missing, and then these spares.
+    /// Acts on the peer's rows, and then sends it these revoked entries.
     pub(super) fn compare<B: Base>(
         &mut self,
         cx: &mut Context<'_, B>,
@@ -469,7 +463,8 @@ impl Session {
     ) -> Result<(), B::Error> {
         self.due = cx.next_idle_hello();
         self.clock = None;
-        self.find_missing(cx, theirs)?;
+        self.note_claims(cx, theirs)?;
+        self.note_missing(cx, theirs)?;
         self.pump(cx)?;
         self.queue_spares(cx, spares)?;
         self.note_rows(cx, theirs)?;
@@ -477,32 +472,30 @@ impl Session {
         Ok(())
     }
 
-    /// Queues the entries that the peer is missing, and sends the evidence that it lacks.
-    fn find_missing<B: Base>(
+    /// Sends the evidence that the peer lacks. If it has all of the local feed, later entries of
+    /// that feed are pushed. It asks for any others.
+    fn note_missing<B: Base>(
         &mut self,
         cx: &mut Context<'_, B>,
         theirs: &PeerRows,
     ) -> Result<(), B::Error> {
         let &PeerRows { ref rows, omits_equal, .. } = theirs;
         // The peer compared against the tip that we advertised, and more entries may have been
-        // written since. If the peer's row differs, the loop below handles that.
+        // written since.
         let synced = PushCursor::synced(cx);
         let advertised = self.advertised.filter(|_| omits_equal).unwrap_or(synced);
         let named = cx.signers.feed().and_then(|own| rows.get(&own));
         let has = named.map_or(if omits_equal { advertised.tip.number } else { 0 }, Row::top);
         self.sending.confirmed = self.sending.confirmed.max(has);
-        if self.is_asking() {
-            self.note_claims(cx, theirs)?;
-            return self.await_request(cx, theirs, advertised);
-        }
-        self.sending.walkers.clear();
-        self.sending.own = self.may_read.then_some(advertised);
-        let may_read = self.may_read;
-        for (feed, row, theirs) in theirs.differing(cx.synced).filter(|_| may_read) {
-            if row.evidence().is_some() && row.evidence() != theirs.and_then(Row::evidence) {
+        let mut is_own_equal = true;
+        for (feed, row, their_row) in theirs.differing(cx.synced).filter(|_| self.may_read) {
+            if row.evidence().is_some() && row.evidence() != their_row.and_then(Row::evidence) {
                 self.send_evidence(cx, feed)?;
             }
-            self.queue_feed(cx, row, theirs)?;
+            is_own_equal &= cx.signers.feed() != Some(*feed);
+        }
+        if is_own_equal && !self.sending.is_pushing(cx) {
+            self.push_from(advertised);
         }
         Ok(())
     }
@@ -514,10 +507,6 @@ impl Session {
         ours: &Row,
         theirs: Option<&Row>,
     ) -> Result<(), B::Error> {
-        if !self.reads_keeps() && cx.log.access().is_keep_feed(ours.feed()) {
-            // The peer would take it for a malformed entry, and end the session.
-            return Ok(());
-        }
         if cx.signers.feed() == Some(ours.feed()) {
             self.sending.own = None;
         }

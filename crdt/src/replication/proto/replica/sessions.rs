@@ -24,30 +24,18 @@ pub(super) struct Sessions {
     max: usize,
     /// Number of sessions started so far.
     started: u64,
-    /// Set if this replica asks for the entries that it lacks.
-    sources: Option<Sources>,
-    exchanges_keeps: bool,
+    sources: Sources,
 }
 
 impl Sessions {
-    pub(super) const fn new(max: usize) -> Self {
-        Self { by_peer: BTreeMap::new(), max, started: 0, sources: None, exchanges_keeps: false }
-    }
-
-    /// Makes the sessions that start from now on ask for entries.
-    pub(super) fn ask_for_entries(&mut self, me: &PublicKey) {
-        self.sources = Some(Sources::new(me));
-    }
-
-    /// Makes the sessions that start from now on state the version that has keeps.
-    pub(super) const fn exchange_keeps(&mut self) {
-        self.exchanges_keeps = true;
+    pub(super) fn new(max: usize, me: &PublicKey) -> Self {
+        Self { by_peer: BTreeMap::new(), max, started: 0, sources: Sources::new(me) }
     }
 
     /// Reports the trash where that is due. Returns whether a peer that may write knows of it.
     pub(super) fn report_trash<B: Base>(&mut self, log: &SpaceLog<B>, outbox: &mut Outbox) -> bool {
         let trash = log.store().trash();
-        if !self.exchanges_keeps || (trash.version() == 0 && trash.bytes() == 0) {
+        if trash.version() == 0 && trash.bytes() == 0 {
             return false;
         }
         let mut is_known = false;
@@ -79,21 +67,15 @@ impl Sessions {
 
     /// Has the peers whose announcements are wanted chosen anew.
     pub(super) const fn review_sources(&mut self) {
-        if let Some(sources) = &mut self.sources {
-            sources.is_stale = true;
-        }
+        self.sources.is_stale = true;
     }
 
     /// Sends the requests and announcements that an input has made due.
     pub(super) fn after_input<B: Base>(&mut self, cx: &mut Context<'_, B>) {
-        if self.exchanges_keeps {
-            let labels = cx.log.store().checkpoints().labels();
-            self.iter_mut().for_each(|session| session.review_checkpoints(cx, &labels));
-        }
-        if let Some(sources) = &mut self.sources {
-            sources.tend(&mut self.by_peer, cx);
-            self.by_peer.values_mut().for_each(|session| session.announce(cx));
-        }
+        let labels = cx.log.store().checkpoints().labels();
+        self.iter_mut().for_each(|session| session.review_checkpoints(cx, &labels));
+        self.sources.tend(&mut self.by_peer, cx);
+        self.iter_mut().for_each(|session| session.announce(cx));
     }
 
     pub(super) fn get(&self, peer: &PublicKey) -> Option<&Session> {
@@ -127,27 +109,9 @@ impl Sessions {
     }
 
     /// Returns the problems with peers that may read.
-    pub(super) fn problems<B: Base>(
-        &self,
-        log: &SpaceLog<B>,
-        signers: &Signers,
-        has_role: bool,
-    ) -> Vec<Warning> {
-        let mut problems = Vec::new();
-        for (peer, session) in self.by_peer.iter().filter(|(_, session)| session.may_read()) {
-            // Without a role, differences need no other explanation.
-            if session.is_stranded() {
-                problems.push(Warning::LacksCheckpoints { peer: *peer });
-            } else if self.exchanges_keeps && session.lacks_keeps() && log.access().has_keeps() {
-                problems.push(Warning::LacksKeeps { peer: *peer });
-            } else if has_role {
-                problems.extend(session.problem(signers, log.incarnations().has_late()));
-            }
-            if session.is_older() {
-                problems.push(Warning::Older { peer: *peer });
-            }
-        }
-        problems
+    pub(super) fn problems(&self, signers: &Signers) -> impl Iterator<Item = Warning> {
+        let readers = self.iter().filter(|session| session.may_read());
+        readers.filter_map(|session| session.problem(signers))
     }
 
     /// Starts a session, in place of any earlier one with the peer.
@@ -156,11 +120,7 @@ impl Sessions {
             return cx.outbox.close(peer, None);
         }
         self.started += 1;
-        let asks = self.sources.is_some();
-        let mut session = Session::new(cx.now, (peer, self.started), cx.log.may_read(&peer), asks);
-        if self.exchanges_keeps {
-            session.exchange_keeps();
-        }
+        let mut session = Session::new(cx.now, (peer, self.started), cx.log.may_read(&peer));
         if opens {
             session.send_hello(cx);
         }
@@ -247,6 +207,6 @@ impl Sessions {
     pub(super) fn due(&self) -> Option<Time> {
         let deadlines = self.iter().map(Session::deadline).filter(|at| *at < Time::MAX);
         let announcements = self.iter().filter_map(Session::announcement_due);
-        deadlines.chain(announcements).chain(self.sources.as_ref().and_then(|it| it.due)).min()
+        deadlines.chain(announcements).chain(self.sources.due).min()
     }
 }

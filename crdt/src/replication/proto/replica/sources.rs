@@ -127,7 +127,7 @@ impl Sources {
         let nearest = ring::sides(0..RINGS).filter_map(nearest).map(|(peer, _)| peer);
         let followed: BTreeSet<&PublicKey> = nearest.chain(&self.bridges).collect();
         let is_few = places.len() <= 2 * RINGS;
-        for (peer, session) in sessions.iter_mut().filter(|(_, session)| session.is_asking()) {
+        for (peer, session) in sessions.iter_mut().filter(|(_, session)| session.is_greeted()) {
             session.follow(is_few || followed.contains(peer), cx.outbox);
         }
     }

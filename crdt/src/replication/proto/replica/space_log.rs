@@ -21,9 +21,9 @@ use aether_core::{PublicKey, Time};
 
 pub(super) use self::{checkpoints::PageIntake, members::Rights, upkeep::BUDGET};
 use self::{staging::ChainFetch, upkeep::Upkeep};
-use super::{Config, OpenError, late_feeds};
+use super::{Config, OpenError};
 use crate::log::proto::{
-    access::{Access, FeedAdmission, FeedStatus, Incarnations, Pinned, Refusal},
+    access::{Access, FeedAdmission, FeedStatus, Incarnations, MAX_INCARNATIONS, Pinned, Refusal},
     entry::{Authority, Checked, ContentKey, Entry, FeedPin, Header},
     feed::Shape,
     id::{EntryId, FeedId, Position, SpaceId},
@@ -79,7 +79,8 @@ pub(super) struct SpaceLog<B: Base> {
     staging: BTreeMap<EntryId, ChainFetch>,
     /// Unverified first headers that peers sent for feeds that no replica retains.
     credentials: BTreeMap<FeedId, Header>,
-    /// If keeps may be signed: the feeds that access control is about to cut.
+    /// The feeds that access control is about to cut, so that a keep can be signed first. `None`
+    /// while the log is loaded, and while they are cut.
     deferred: Option<BTreeSet<FeedId>>,
     /// The last missing entry of each closed feed that was cited, with the feed that cited it.
     cited_revoked: BTreeMap<FeedId, (EntryId, FeedId)>,
@@ -107,7 +108,8 @@ impl<B: Base> SpaceLog<B> {
             space: genesis.space_id(),
             max_feeds: config.max_feeds,
             access,
-            incarnations: late_feeds::incarnations(config),
+            // One author leaves half of a space's feeds to the others.
+            incarnations: Incarnations::with_limit(MAX_INCARNATIONS.max(config.max_feeds / 2)),
             pinned: BTreeMap::new(),
             awaited: BTreeSet::new(),
             staging: BTreeMap::new(),
@@ -292,9 +294,5 @@ impl<B: Base> SpaceLog<B> {
 
     pub(super) const fn allow_rebuild(&mut self) {
         self.upkeep.allow_rebuild();
-    }
-
-    pub(super) fn forget_credentials(&mut self) {
-        self.credentials.clear();
     }
 }

@@ -6,7 +6,7 @@ use aether_core::{Hash, PublicKey, Time};
 
 use super::{
     Abort, Delivery, Replica, SyncError, SyncPeer, Warning, WriteError, encryption, limits,
-    refused, role, session::Session,
+    refused, role,
 };
 use crate::{
     log::proto::{
@@ -33,12 +33,6 @@ impl<B: Base> Replica<B> {
     /// Returns the space's access control state.
     pub const fn access(&self) -> &Access {
         self.log.access()
-    }
-
-    /// Whether an author has more than 1,024 feeds. Peers of earlier releases refuse the further
-    /// ones until they are upgraded.
-    pub const fn has_late_feeds(&self) -> bool {
-        self.log.incarnations().has_late()
     }
 
     /// Returns the local feed, if this incarnation of the data folder has written one.
@@ -120,11 +114,6 @@ impl<B: Base> Replica<B> {
     /// Returns the state of each session.
     pub fn sync_peers(&self) -> impl Iterator<Item = SyncPeer> {
         self.sessions.iter().map(|session| session.status(&self.synced))
-    }
-
-    /// Whether a peer's hello has shown that it runs an older release.
-    pub fn is_older(&self, peer: &PublicKey) -> bool {
-        self.sessions.get(peer).is_some_and(Session::is_older)
     }
 
     /// Whether a peer confirmed in this session, by an acknowledgement, row or digest, that it has
@@ -214,7 +203,10 @@ impl<B: Base> Replica<B> {
         let mut problems: Vec<Warning> = role.problem(log, signers).into_iter().collect();
         problems.extend(encryption::problem(log, signers, role));
         problems.extend(self.warnings(now));
-        problems.extend(self.sessions.problems(log, signers, self.role().is_some()));
+        // Without a role, differences need no other explanation.
+        if self.role().is_some() {
+            problems.extend(self.sessions.problems(signers));
+        }
         problems
     }
 }

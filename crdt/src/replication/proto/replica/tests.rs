@@ -43,7 +43,7 @@ use crate::{
         rows::Changes as Written,
         time::Hybrid,
     },
-    replication::proto::sync::{Message, Row, digest, read_rows, write_rows},
+    replication::proto::sync::{Message, Notice, Row, VERSION, digest, read_rows, write_rows},
 };
 
 type Memory = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -130,6 +130,24 @@ impl Node {
         self.handle(now, Input::Message { from: peer(from), bytes: message.encode() })
     }
 
+    /// Takes the notices that wait, with their recipients.
+    fn notices(&mut self) -> Vec<(PublicKey, Notice)> {
+        let all = std::iter::from_fn(|| self.replica.poll_notice());
+        all.map(|(to, bytes)| (to, Notice::decode(&bytes).unwrap().unwrap())).collect()
+    }
+
+    /// Returns an empty row for each feed.
+    fn empty_rows(&self) -> Vec<Row> {
+        self.replica.rows().keys().map(|feed| Row::empty(*feed)).collect()
+    }
+
+    /// Has a peer ask for all feeds from their start.
+    fn request_all(&mut self, now: Time, from: u8) -> Vec<Output> {
+        let rows = write_rows(&self.empty_rows()).into();
+        let bytes = Notice::Want { rows, last: true, mark: 0 }.encode();
+        self.handle(now, Input::Message { from: peer(from), bytes })
+    }
+
     /// Starts a session with a peer that reports the same state.
     fn connect(&mut self, now: Time, with: u8) {
         assert_eq!(self.handle(now, Input::Connected { peer: peer(with), opens: false }), []);
@@ -137,12 +155,13 @@ impl Node {
         assert!(matches!(sent(&self.say(now, with, &hello))[..], [Message::Hello { .. }]));
     }
 
-    /// Starts a session with a peer that reports an empty state.
+    /// Starts a session with a peer that reports an empty state, and asks for everything.
     fn connect_empty(&mut self, now: Time, with: u8) -> Vec<Output> {
         self.handle(now, Input::Connected { peer: peer(with), opens: false });
         self.say(now, with, &hello(true, digest(&[])));
-        let empty: Vec<Row> = self.replica.rows().keys().map(|feed| Row::empty(*feed)).collect();
-        self.say(now, with, &rows(true, &empty))
+        let outputs = self.say(now, with, &rows(true, &self.empty_rows()));
+        assert_eq!(entries(&outputs), [], "entries wait for a request");
+        self.request_all(now, with)
     }
 
     fn write(&mut self, now: Time, token: u64) -> Vec<Output> {
@@ -177,7 +196,7 @@ impl Node {
 
 fn hello(asks: bool, digest: Hash) -> Message {
     let digest = ByteArray::from(*digest.as_bytes());
-    Message::Hello { version: 1, asks, digest, feeds: 1 }
+    Message::Hello { version: VERSION, asks, digest, feeds: 1 }
 }
 
 fn rows(differing: bool, rows: &[Row]) -> Message {

@@ -269,34 +269,8 @@ pub enum Warning {
         /// The author of a feed in which they differ.
         author: PublicKey,
     },
-    /// A peer of an older release rejects the feeds after an author's 1,024th.
-    LacksLateFeeds {
-        /// The peer.
-        peer: PublicKey,
-    },
-    /// A peer runs an older release.
-    Older {
-        /// The peer.
-        peer: PublicKey,
-    },
     /// Three quarters or more of a limit are used up.
     NearLimit(super::Usage),
-    /// A peer runs an earlier release, so it lacks the entries that keeps uphold.
-    LacksKeeps {
-        /// The peer.
-        peer: PublicKey,
-    },
-    /// A peer runs an earlier release, so it can't skip the entries that a checkpoint has dropped.
-    LacksCheckpoints {
-        /// The peer.
-        peer: PublicKey,
-    },
-    /// A removal revoked more entries than this node keeps. The trash takes all, so no replica
-    /// issues this.
-    RevokedTooMuch {
-        /// The author of entries that weren't kept.
-        author: PublicKey,
-    },
     /// This node is a keeper, and so reads nothing.
     Keeper,
     /// This node lacks the keys of some entries, so reads miss what they hold.
@@ -334,6 +308,8 @@ pub enum Fault {
     Payload,
     /// A message was unsolicited or out of order.
     Unasked,
+    /// The peer's hello states a version of the protocol that isn't supported.
+    Version,
 }
 
 /// The reason a write was refused.

@@ -51,7 +51,7 @@ pub enum Message {
     /// A digest of the sender's state. At most 60 bytes.
     #[n(0)]
     Hello {
-        /// The protocol version, 1 to 3. Later versions may send any value.
+        /// The sender's [version](super::VERSION) of the protocol.
         #[n(0)]
         version: u8,
         /// Whether the receiver should reply with its own hello.

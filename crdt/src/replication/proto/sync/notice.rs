@@ -1,6 +1,5 @@
-//! Notices: the messages of version 2, in which a replica explains why it says no, those of
-//! version 3, by which it announces entries and asks for them, and those of version 4, about the
-//! trash and checkpoints.
+//! Notices: the messages by which a replica announces entries and asks for them, explains a
+//! refusal, and reports its trash and its checkpoints.
 
 use aether_core::wire::{WireError, from_cbor, to_cbor};
 use minicbor::{
@@ -13,7 +12,7 @@ use super::{MAX_MESSAGE, WireEntryId, message::within};
 /// Maximum number of headers in a proof. That many of the largest fit in a message.
 pub(crate) const MAX_PROOF: usize = 80;
 
-/// A notice, encoded like a [message](super::Message) with a type that version 1 skips.
+/// A notice, encoded like a [message](super::Message) with a type number of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
 #[non_exhaustive]

@@ -49,6 +49,7 @@ async fn a_thousand_idle_spaces_send_no_frame_in_a_day() {
 async fn a_forgotten_offer_is_repeated_and_starts_one_session() {
     let home = tempfile::tempdir().unwrap();
     let [mut one, mut other] = two(home.path());
+    exchange(&mut one, &mut other).await;
     for number in 0..=MAX_OFFERS {
         let frame = Frame::Offer(std::array::from_fn(|at| number.to_le_bytes()[at % 4]));
         one.driver.on_event(Event::Frame { peer: other.peer(), number: 1, frame: frame.clone() });

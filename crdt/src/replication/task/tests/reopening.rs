@@ -1,7 +1,7 @@
-//! Closing and reopening a space while offers are in flight.
+//! Starting sessions: the peer's version, and reopening a space while offers are in flight.
 
 use super::*;
-use crate::replication::{link::tag, proto::offers::tag_prefix};
+use crate::replication::link::{VERSION, tag};
 
 #[tokio::test]
 async fn reopening_while_offers_cross_keeps_the_link() {
@@ -22,15 +22,16 @@ async fn reopening_while_offers_cross_keeps_the_link() {
 }
 
 #[tokio::test]
-async fn an_ambiguous_end_from_an_older_peer_replaces_the_link_once() {
+async fn only_a_peer_with_a_supported_version_gets_a_session() {
     let home = tempfile::tempdir().unwrap();
-    let [mut new, old] = [1, 2].map(|key| open(&home.path().join(key.to_string()), key, None));
-    let theirs = tag(&genesis().space_id(), &old.key.public(), &new.key.public());
-    for links in [0, 1] {
-        new.link(&old);
-        for frame in [Frame::Offer(theirs), Frame::End(tag_prefix(&theirs))] {
-            new.driver.on_event(Event::Frame { peer: old.peer(), number: 1, frame });
+    let [mut node, peer] = [1, 2].map(|key| open(&home.path().join(key.to_string()), key, None));
+    let offer = Frame::Offer(tag(&genesis().space_id(), &peer.key.public(), &node.key.public()));
+    let versions = [(None, 0), (Some(VERSION - 1), 0), (Some(VERSION), 1), (Some(VERSION + 1), 1)];
+    for (version, sessions) in versions {
+        node.link(&peer);
+        for frame in version.map(Frame::Version).into_iter().chain([offer.clone()]) {
+            node.driver.on_event(Event::Frame { peer: peer.peer(), number: 1, frame });
         }
-        assert_eq!((new.driver.links.len(), new.status().peers), (links, 0));
+        assert_eq!(node.status().peers, sessions, "version {version:?}");
     }
 }

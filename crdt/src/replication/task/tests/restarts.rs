@@ -143,20 +143,22 @@ async fn the_feed_of_an_earlier_release_is_taken_over_and_not_handed_back() {
     let mut side = open(home.path(), 1, None);
     let first = side.write_entry().await;
     fs::remove_dir_all(home.path().join(MARKER)).unwrap();
-    let old_marker = home.path().join(crate::earlier::saved_tips::MARKER);
+    let old_marker = home.path().join(crate::migrations::saved_tips::MARKER);
     fs::write(&old_marker, "").unwrap();
     let mut record = aether_core::wire::Writer::default();
     first.write(record.array(genesis().space_id().as_hash().as_bytes()));
     let records = vec![aether_store::files::change_stamp(&old_marker).unwrap(), record.finish()];
     let mut batch = Batch::new();
-    batch.rewrite(&side.driver.store.log(crate::earlier::saved_tips::LOG).unwrap().log, records);
+    batch.rewrite(&side.driver.store.log(crate::migrations::saved_tips::LOG).unwrap().log, records);
     side.driver.store.commit(batch, Durability::Synced).await.unwrap();
     drop(side);
     for _ in 0..2 {
         let mut side = open(home.path(), 1, None);
         assert_eq!(side.write_entry().await.feed, first.feed);
         side.driver.save_tips().await;
-        assert!(side.driver.store.log(crate::earlier::saved_tips::LOG).unwrap().records.is_empty());
+        assert!(
+            side.driver.store.log(crate::migrations::saved_tips::LOG).unwrap().records.is_empty()
+        );
         assert!(!old_marker.exists());
     }
 }

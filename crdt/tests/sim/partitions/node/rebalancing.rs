@@ -108,8 +108,7 @@ impl Node {
         seed[8..16].copy_from_slice(&self.last.to_be_bytes());
         let genesis = place.genesis(&self.genesis);
         let keys = self.key.clone().into();
-        let replica = Replica::open(Default::default(), genesis, keys, seed, Rows::new(), None)
-            .map(Replica::asking);
+        let replica = Replica::open(Default::default(), genesis, keys, seed, Rows::new(), None);
         let replica = replica.expect("rows in memory are read");
         let partition = place.partition().expect("the control space is open");
         if !self.hosts.contains_key(&place) {

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use aether_crdt::proto::replica::Warning;
-
 use super::*;
 
 /// Returns a team whose friend has set the key 0 to 1, which all have, and then to 2 and so on up
@@ -25,7 +23,7 @@ fn entries_of(device: &Device, author: usize) -> Vec<u64> {
 
 #[test]
 fn only_the_first_entry_and_the_live_ones_stay_even_on_a_keeper() {
-    for setting in [Setting::Checkpointed, Setting::Keeping] {
+    for setting in [Setting::Granted, Setting::Kept] {
         let mut network = overwritten(setting);
         network.devices[OWNER].checkpoint();
         let left = entries_of(&network.devices[OWNER], FRIEND);
@@ -40,7 +38,7 @@ fn only_the_first_entry_and_the_live_ones_stay_even_on_a_keeper() {
 
 #[test]
 fn a_key_that_two_have_fought_over_leaves_few_entries() {
-    let mut network = team(Setting::Checkpointed);
+    let mut network = team(Setting::Granted);
     for value in 0..10 {
         network.devices[[FRIEND, OWNER][usize::from(value % 2)]].set(0, value);
         network.meet(FRIEND, OWNER);
@@ -53,7 +51,7 @@ fn a_key_that_two_have_fought_over_leaves_few_entries() {
 #[test]
 fn a_value_stays_until_the_next_has_arrived_whenever_a_kill_comes() {
     for rounds in 0..16 {
-        let mut network = overwritten(Setting::Checkpointed);
+        let mut network = overwritten(Setting::Granted);
         network.devices[OWNER].checkpoint();
         network.meet_and_kill(OWNER, SERVER, rounds);
         network.devices[SERVER].settle();
@@ -65,7 +63,7 @@ fn a_value_stays_until_the_next_has_arrived_whenever_a_kill_comes() {
 
 #[test]
 fn a_replica_knows_when_it_has_skipped_a_value_and_lacks_the_next() {
-    let mut network = overwritten(Setting::Checkpointed);
+    let mut network = overwritten(Setting::Granted);
     network.devices[FRIEND].set(5, 1);
     network.devices[FRIEND].set(6, 1);
     network.meet(FRIEND, OWNER);
@@ -85,7 +83,7 @@ fn a_replica_knows_when_it_has_skipped_a_value_and_lacks_the_next() {
 
 #[test]
 fn a_deletion_reaches_a_replica_that_never_gets_its_entry() {
-    let mut network = overwritten(Setting::Checkpointed);
+    let mut network = overwritten(Setting::Granted);
     network.devices[OWNER].set(8, 8);
     network.devices[OWNER].apply(&[(0, Action::Remove)]);
     network.devices[OWNER].set(7, 7);
@@ -99,7 +97,7 @@ fn a_deletion_reaches_a_replica_that_never_gets_its_entry() {
 
 #[test]
 fn a_writer_that_was_away_for_a_year_loses_nothing() {
-    let mut network = overwritten(Setting::Checkpointed);
+    let mut network = overwritten(Setting::Granted);
     network.devices[ADMIN].set(0, 100);
     for _ in 0..3 {
         network.pass(Duration::from_secs(122 * 24 * 3600));
@@ -111,7 +109,7 @@ fn a_writer_that_was_away_for_a_year_loses_nothing() {
 
 #[test]
 fn a_removal_that_pins_a_dropped_entry_takes_effect() {
-    let mut network = overwritten(Setting::Checkpointed);
+    let mut network = overwritten(Setting::Granted);
     network.devices[OWNER].checkpoint();
     assert!(network.change(ADMIN, FRIEND, Change::Remove));
     network.heal(&[OWNER, ADMIN, SERVER]);
@@ -122,7 +120,7 @@ fn a_removal_that_pins_a_dropped_entry_takes_effect() {
 
 #[test]
 fn a_rolled_back_author_writes_its_values_deletions_and_edits_again() {
-    for setting in [Setting::Checkpointed, Setting::Keeping] {
+    for setting in [Setting::Granted, Setting::Kept] {
         let mut network = team(setting);
         network.devices[FRIEND].set(1, 1);
         network.devices[FRIEND].write('a');
@@ -147,22 +145,8 @@ fn a_rolled_back_author_writes_its_values_deletions_and_edits_again() {
 }
 
 #[test]
-fn an_earlier_release_is_named_and_sent_nothing_across_a_gap() {
-    let mut network = overwritten(Setting::Checkpointed);
-    network.devices[OWNER].checkpoint();
-    SETTING.set(Setting::Granted);
-    network.devices[SERVER].restart(false);
-    network.meet_and(OWNER, SERVER, |owner| {
-        let peer = KEYS[SERVER].public();
-        assert_eq!(owner.replica.problems(owner.now), [Warning::LacksCheckpoints { peer }]);
-        assert_eq!(owner.replica.older_member(owner.now), Some(peer));
-    });
-    assert_eq!(network.devices[SERVER].get(0), [1]);
-}
-
-#[test]
 fn only_an_owner_signs_a_checkpoint() {
-    let mut network = overwritten(Setting::Checkpointed);
+    let mut network = overwritten(Setting::Granted);
     let admin = &mut network.devices[ADMIN];
     admin.replica.share_ownership(admin.now, KEYS[ADMIN].clone());
     assert!(!admin.sign(admin.select()));

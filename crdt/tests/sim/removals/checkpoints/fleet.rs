@@ -39,7 +39,7 @@ impl Fleet {
             let seed = key(node).to_bytes();
             let opened =
                 Replica::open(Config::default(), genesis.clone(), keys, seed, Disk::new(), None);
-            opened.unwrap().keeping()
+            opened.unwrap()
         };
         let keys = (0..size).map(|node| key(node).public()).collect();
         let mut fleet =
@@ -96,7 +96,7 @@ impl Fleet {
             owner.begin_survey();
             let Ok(selection) = select(owner.book(), Some(Wall::at((Time::ZERO, WALL), self.now)));
             owner.note_selection(self.now, &selection);
-            if owner.should_sign(self.now, &selection) {
+            if owner.should_sign(&selection) {
                 owner.checkpoint(self.now, 0, selection);
             }
             self.handle(0, Input::Timeout);

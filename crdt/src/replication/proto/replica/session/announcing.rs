@@ -9,7 +9,7 @@ use std::{
 
 use aether_core::Time;
 
-use super::{Context, PeerRows, Session, sending::PushCursor};
+use super::{Context, Session};
 use crate::{
     log::proto::{
         id::{FeedId, Position},
@@ -20,7 +20,7 @@ use crate::{
             outbox::Outbox,
             types::{Fault, IngestError},
         },
-        sync::{MAX_ROWS, Notice, Row, RowBuffer, read_rows, write_tops},
+        sync::{MAX_ROWS, Notice, RowBuffer, read_rows, write_tops},
     },
 };
 
@@ -69,7 +69,7 @@ impl Announcing {
 impl Session {
     /// Whether the peer is told of new entries by announcements, and so needs no hello for them.
     pub(crate) fn hears_announcements(&self) -> bool {
-        self.is_asking() && self.may_read && self.progress.denials_received == 0
+        self.is_greeted && self.may_read && self.progress.denials_received == 0
     }
 
     /// Tells the peer whether this node wants its announcements, if that is a change.
@@ -82,7 +82,7 @@ impl Session {
     /// Notes that these feeds have new synced entries.
     pub(crate) fn note_grown<B: Base>(&mut self, cx: &mut Context<'_, B>, feeds: &[FeedId]) {
         // Before the peer's hello, the first comparison is yet to come.
-        if !self.is_asking() || !self.may_read {
+        if !self.is_greeted || !self.may_read {
             return;
         }
         let pushed = cx.signers.feed().filter(|_| self.sending.is_pushing(cx));
@@ -110,26 +110,6 @@ impl Session {
             let mark = cx.synced.position().as_number();
             cx.outbox.tell(self.peer, Notice::Grown { tops: write_tops(&tops).into(), mark });
         }
-    }
-
-    /// Acts on a comparison with a peer that asks for the entries that it lacks.
-    pub(super) fn await_request<B: Base>(
-        &mut self,
-        cx: &mut Context<'_, B>,
-        theirs: &PeerRows,
-        advertised: PushCursor,
-    ) -> Result<(), B::Error> {
-        let mut is_own_equal = true;
-        for (feed, row, their_row) in theirs.differing(cx.synced).filter(|_| self.may_read) {
-            if row.evidence().is_some() && row.evidence() != their_row.and_then(Row::evidence) {
-                self.send_evidence(cx, feed)?;
-            }
-            is_own_equal &= cx.signers.feed() != Some(*feed);
-        }
-        if is_own_equal && !self.sending.is_pushing(cx) {
-            self.push_from(advertised);
-        }
-        Ok(())
     }
 
     /// Gathers the rows of a request. After the last, starts to send what comes after them.

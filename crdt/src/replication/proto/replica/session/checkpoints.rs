@@ -43,7 +43,7 @@ impl CheckpointReports {
 impl Session {
     /// Tells the peer of changed checkpoints, and finds out whether it has one to fetch.
     pub(crate) fn review_checkpoints<B: Base>(&mut self, cx: &mut Context<'_, B>, ours: &[Label]) {
-        let may_tell = self.may_read && self.reads_keeps();
+        let may_tell = self.may_read && self.is_greeted;
         let reports = &mut self.checkpoints;
         if may_tell && reports.told != ours {
             reports.told = ours.to_vec();
@@ -130,10 +130,5 @@ impl Session {
             || store.checkpoints().labels().iter().all(|label| reports.theirs.contains(label));
         reports.is_stranded |= !can_follow;
         can_follow
-    }
-
-    /// Whether the peer runs an earlier release, and is behind a checkpoint.
-    pub(crate) fn is_stranded(&self) -> bool {
-        self.checkpoints.is_stranded && self.lacks_keeps()
     }
 }

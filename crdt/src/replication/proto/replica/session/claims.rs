@@ -70,6 +70,10 @@ impl Session {
         let store = cx.log.store();
         let is_first = self.progress.comparisons == 0;
         self.claims.tops.clear();
+        if self.progress.is_denied_lastingly() {
+            // The peer would answer a request with nothing.
+            return Ok(());
+        }
         for (feed, row) in theirs.rows.iter().filter(|(_, row)| !row.is_empty()) {
             let ours = row_of(store, *feed);
             let mut is_lacking = row.tips().is_empty() && ours != *row;
@@ -80,7 +84,7 @@ impl Session {
             if is_lacking {
                 let is_linear = row.top() > ours.top() && row.evidence().is_none();
                 self.claims.add(cx.now, *feed, if is_linear { row.top() } else { u64::MAX });
-                self.claims.needs_confirming |= is_first || feed.author == self.peer;
+                self.claims.needs_confirming |= is_first || self.awaits_confirmation(feed);
                 self.claims.is_unannounced |= !is_first && feed.author != self.peer;
             } else if feed.author == self.peer {
                 // Another peer may have delivered entries that the author still takes for missing.
@@ -88,6 +92,12 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Whether the peer should soon learn what this replica has of a feed, as its author. If the
+    /// entries keep failing to arrive, each comparison would only lead to the next.
+    fn awaits_confirmation(&self, feed: &FeedId) -> bool {
+        feed.author == self.peer && !self.progress.gaps.is_lasting(feed)
     }
 
     /// Whether this replica has the row's tip, and neither its last rows nor an acknowledgement
@@ -113,7 +123,7 @@ impl Session {
             }
             self.announcing.note_held(feed, top);
             // An author that isn't pushing doesn't know what this replica has.
-            self.claims.needs_confirming |= feed.author == self.peer;
+            self.claims.needs_confirming |= self.awaits_confirmation(&feed);
         }
         self.claims.mark = mark;
         Ok(())

@@ -105,6 +105,11 @@ impl Gaps {
         repeated.filter_map(|(feed, gap)| Some((feed, gap.rejection?)))
     }
 
+    /// Whether the replicas stay different in this feed.
+    pub(super) fn is_lasting(&self, feed: &FeedId) -> bool {
+        self.feeds.get(feed).is_some_and(|gap| gap.is_lasting)
+    }
+
     /// Returns a feed in which the replicas stay different.
     pub(super) fn lasting(&self) -> Option<&FeedId> {
         self.feeds.iter().find_map(|(feed, gap)| gap.is_lasting.then_some(feed))

@@ -6,7 +6,7 @@ use aether_core::{Hash, Time};
 use minicbor::bytes::ByteVec;
 
 use super::{
-    ANNOUNCE_DELAY, Context, PeerRows, Session, VERSION,
+    ANNOUNCE_DELAY, Context, PeerRows, Session,
     gaps::{Gaps, MIN_SIGHTINGS, Tops},
 };
 use crate::{
@@ -17,7 +17,6 @@ use crate::{
     },
     replication::proto::{
         replica::{
-            outbox::Outbox,
             role::prove_expulsion,
             signers::Signers,
             types::{Fault, IngestError, Warning},
@@ -40,8 +39,6 @@ pub(crate) enum Passed {
 /// What a session has shown about a peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Progress {
-    /// The protocol version in the peer's hello.
-    pub(super) version: Option<u8>,
     pub(super) gaps: Gaps,
     pub(super) comparisons: u64,
     /// The number up to which the peer has synced each feed that this node's keys signed.
@@ -56,8 +53,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    fn is_current(&self) -> bool {
-        self.version >= Some(VERSION)
+    /// Whether the peer has said in several comparisons in a row that this node has no role.
+    pub(super) const fn is_denied_lastingly(&self) -> bool {
+        self.denials_received >= MIN_SIGHTINGS
     }
 
     fn hold(&mut self, feed: FeedId, number: u64) {
@@ -72,20 +70,12 @@ impl Session {
         self.may_read && self.progress.held.get(feed).copied().unwrap_or(0) >= number
     }
 
-    /// Whether the peer's hello has shown that it runs an older release.
-    pub(crate) fn is_older(&self) -> bool {
-        self.progress.version.is_some_and(|version| version < VERSION)
-    }
-
     /// Says why syncing with the peer doesn't get through, if it doesn't.
-    pub(crate) fn problem(&self, signers: &Signers, has_late_feeds: bool) -> Option<Warning> {
+    pub(crate) fn problem(&self, signers: &Signers) -> Option<Warning> {
         let peer = self.peer;
         let progress = &self.progress;
-        if progress.denials_received >= MIN_SIGHTINGS {
+        if progress.is_denied_lastingly() {
             return Some(Warning::Denied { peer });
-        }
-        if !progress.is_current() && has_late_feeds && progress.gaps.rejected().next().is_some() {
-            return Some(Warning::LacksLateFeeds { peer });
         }
         let mut rejected = progress.gaps.rejected();
         if let Some((_, reason)) = rejected.find(|(feed, _)| signers.signs_for(feed)) {
@@ -94,19 +84,12 @@ impl Session {
         progress.gaps.lasting().map(|feed| Warning::Different { peer, author: feed.author })
     }
 
-    fn send_notice(&self, outbox: &mut Outbox, notice: Notice) {
-        if self.progress.is_current() {
-            outbox.notify(self.peer, notice);
-        }
-    }
-
-    /// Handles a notice, and ignores the messages of later releases.
+    /// Handles a notice, and ignores messages of unknown types.
     pub(crate) fn on_notice<B: Base>(
         &mut self,
         cx: &mut Context<'_, B>,
         bytes: &[u8],
     ) -> Result<Option<Passed>, IngestError<B::Error>> {
-        let is_asking = self.is_asking();
         let progress = &mut self.progress;
         let Some(notice) = Notice::decode(bytes).map_err(|_| Fault::Malformed)? else {
             return Ok(None);
@@ -117,13 +100,17 @@ impl Session {
                 return Ok(Some(Passed::Proof(proof)));
             }
             Notice::Admitted => {
+                if progress.is_denied_lastingly() {
+                    // Nothing was asked for after the last comparison.
+                    self.due = cx.now;
+                }
                 progress.denials_received = 0;
                 progress.gaps = Gaps::default();
             }
             Notice::Rejected { entry, reason } => {
                 progress.gaps.reject(&EntryId::from(entry).feed, Reason::from_number(reason));
             }
-            _ if !is_asking => {}
+            _ if !self.is_greeted => {}
             Notice::Follow { is_on } => self.announcing.is_follower = is_on,
             Notice::Grown { tops, mark } => self.on_grown(cx, &tops, mark)?,
             Notice::Want { rows, last, mark } => self.on_want(cx, &rows, last, mark)?,
@@ -151,7 +138,7 @@ impl Session {
         let is_next = header.number() <= cx.synced.top(&header.feed()).saturating_add(1);
         if is_next && (header.author() == self.peer || self.may_read) {
             let reason = cx.log.reason_against(&header, quota) as u8;
-            self.send_notice(cx.outbox, Notice::Rejected { entry: header.id().into(), reason });
+            cx.outbox.notify(self.peer, Notice::Rejected { entry: header.id().into(), reason });
         }
     }
 
@@ -165,9 +152,7 @@ impl Session {
             self.progress.comparisons += 1;
             self.progress.gaps = Gaps::default();
             self.progress.denials_received = 0;
-            if self.progress.is_current() {
-                self.due = Time::MAX;
-            }
+            self.due = Time::MAX;
         } else if asks {
             self.progress.advertised = own;
         }
@@ -175,7 +160,7 @@ impl Session {
 
     /// Makes sure that the session compares again by `due`, because the synced rows have changed.
     pub(crate) fn wake(&mut self, now: Time, due: Time, is_all_synced: bool) {
-        if !self.progress.is_current() {
+        if !self.is_greeted {
             return;
         }
         self.compare_by(match self.progress.is_untold {
@@ -228,20 +213,17 @@ impl Session {
         theirs: &BTreeMap<FeedId, Row>,
     ) -> Result<(), B::Error> {
         let Self { progress, due, may_read, .. } = self;
-        if !progress.is_current() {
-            return Ok(());
-        }
         if !*may_read {
             progress.denials_sent = progress.denials_sent.saturating_add(1);
             if progress.denials_sent > MIN_SIGHTINGS {
                 *due = cx.now + DENIED_INTERVAL;
             }
             let proof = prove_expulsion(cx.log, cx.synced, self.peer, theirs)?;
-            self.send_notice(cx.outbox, Notice::Denied { proof });
+            cx.outbox.notify(self.peer, Notice::Denied { proof });
         } else if mem::take(&mut progress.denials_sent) > 0 {
             progress.gaps = Gaps::default();
-            self.send_notice(cx.outbox, Notice::Admitted);
-        } else if progress.denials_received >= MIN_SIGHTINGS {
+            cx.outbox.tell(self.peer, Notice::Admitted);
+        } else if progress.is_denied_lastingly() {
             *due = cx.now + DENIED_INTERVAL * 2;
         }
         Ok(())

@@ -21,10 +21,7 @@ use crate::{
         time::Wall,
     },
     replication::proto::{
-        replica::{
-            late_feeds,
-            types::{Fault, IngestError},
-        },
+        replica::types::{Fault, IngestError},
         sync::{MAX_UNACKED, MAX_UNACKED_BYTES, Message, Notice},
     },
 };
@@ -285,8 +282,7 @@ impl Session {
             }
             sending.walkers.remove(&position);
             sending.advance(store, walker, own)?;
-            let late = late_feeds::credentials(store, cx.log.incarnations(), &stored.header)?;
-            for header in credentials(store, &stored.header)?.into_iter().chain(late) {
+            for header in credentials(store, &stored.header)? {
                 cx.outbox.send(self.peer, Message::Credential { header: header.into() });
             }
             cx.outbox.send(self.peer, sending.entry(stored, walker.local(), false));

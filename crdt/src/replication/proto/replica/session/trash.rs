@@ -3,7 +3,7 @@
 
 use aether_core::wire::Writer;
 
-use super::{KEEPING_VERSION, Session};
+use super::Session;
 use crate::{
     log::proto::{rows::Base, store::TrashedChain},
     replication::proto::{
@@ -24,24 +24,9 @@ pub(super) struct TrashReports {
 }
 
 impl Session {
-    /// States the version that has keeps.
-    pub(crate) const fn exchange_keeps(&mut self) {
-        self.version = KEEPING_VERSION;
-    }
-
-    /// Whether the peer's hello has shown that it reads keeps.
-    pub(crate) fn reads_keeps(&self) -> bool {
-        self.progress.version >= Some(KEEPING_VERSION)
-    }
-
-    /// Whether it has shown the opposite.
-    pub(crate) fn lacks_keeps(&self) -> bool {
-        self.progress.version.is_some() && !self.reads_keeps()
-    }
-
     /// Reports the trash if it has changed. Returns whether the peer knows of it now.
     pub(crate) fn report_trash<B: Base>(&mut self, log: &SpaceLog<B>, outbox: &mut Outbox) -> bool {
-        if !self.may_read || !self.reads_keeps() || self.progress.comparisons == 0 {
+        if !self.may_read || self.progress.comparisons == 0 {
             return false;
         }
         let trash = log.store().trash();

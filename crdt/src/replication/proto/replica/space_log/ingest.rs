@@ -252,7 +252,7 @@ impl<B: Base> SpaceLog<B> {
         if let (true, Some(position)) = (taken.placed.is_new(), taken.position) {
             self.news.held.push((id, position));
             self.news.feeds.insert(id.feed);
-            // Older peers aren't sent keeps, so nothing may cite one.
+            // Local entries don't cite keeps.
             self.events.extend((!header.is_keep()).then_some(Event::Extended(id.feed)));
         }
     }

@@ -177,6 +177,9 @@ impl<B: Base> SpaceLog<B> {
             return Ok(Some(false));
         }
         self.store.put_in_trash(&entry, authority)?;
+        if id.number == 1 {
+            self.store.save_trashed_credential(&id.feed)?;
+        }
         if self.awaited.contains(&id) {
             self.enforce_access([id.feed.author].into())?;
         }

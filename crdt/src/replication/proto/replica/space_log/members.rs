@@ -46,7 +46,6 @@ impl Rights {
 impl<B: Base> SpaceLog<B> {
     /// Loads the stored access operations and enforces the result, which usually changes nothing.
     pub(crate) fn load_access(&mut self) -> Result<(), B::Error> {
-        self.store.import_earlier_trash()?;
         self.await_seen(Time::ZERO, self.store.checkpoints().is_unswept());
         let headers: Vec<Checked<Header>> = self.store.operations().collect::<Result<_, _>>()?;
         let mut members = BTreeSet::new();

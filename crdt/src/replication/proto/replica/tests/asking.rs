@@ -18,8 +18,7 @@ impl Crowd {
     /// Adds a replica that is connected to all others.
     fn join(&mut self) -> PublicKey {
         let seed = self.nodes.len() as u8 + 1;
-        let mut node = Node::open(seed, Config::default(), Memory::new(), None);
-        node.replica = node.replica.asking();
+        let node = Node::open(seed, Config::default(), Memory::new(), None);
         let others: Vec<_> = self.nodes.keys().copied().collect();
         self.nodes.insert(peer(seed), node);
         for other in others {

@@ -183,6 +183,7 @@ fn what_is_staged_of_a_chain_goes_when_nobody_awaits_it() {
         staged.is_some()
     };
     assert!(is_staged(&node));
+    node.handle(NOW, Input::Disconnected { peer: peer(GIVER) });
     // The founder removes the admin, which voids any removal that the admin issued.
     change(&mut scene.founder, 4, Access::Remove);
     exchange([(1, &mut scene.founder), (2, &mut node)]);

@@ -122,6 +122,9 @@ impl Net {
                 _ => {}
             }
         }
+        for (to, notice) in node.notices() {
+            self.in_flight.push_back((*seed, to, notice.encode()));
+        }
     }
 
     /// Delivers all messages.
@@ -157,7 +160,7 @@ impl Net {
 }
 
 #[test]
-fn who_met_exchange_what_they_lack_and_then_push() {
+fn replicas_exchange_missing_entries_and_then_push() {
     let mut net = Net::new(&[1, 2]);
     (0..3).for_each(|n| net.write(NOW, 0, &n.to_string()));
     net.write(NOW, 1, "x");
@@ -191,7 +194,7 @@ fn both_may_ask_at_once() {
 }
 
 #[test]
-fn news_travel_over_who_is_in_between_in_a_second_or_two() {
+fn a_write_passes_an_intermediate_replica_at_once() {
     let mut net = Net::new(&[1, 2, 3]);
     for (at, with) in [(0, 1), (1, 2)] {
         net.connect(NOW, with, at, false);
@@ -200,13 +203,6 @@ fn news_travel_over_who_is_in_between_in_a_second_or_two() {
     net.settle(NOW);
     net.write(NOW, 0, "a");
     net.settle(NOW);
-    assert_eq!((keys(&net.nodes[1].1), keys(&net.nodes[2].1)), (1, 0));
-    let due = net.nodes[1].1.replica.poll_timeout().unwrap();
-    assert!((NOW + seconds(1)..=NOW + seconds(2)).contains(&due), "{due:?}");
-    for _ in 0..2 {
-        let due = net.nodes[1].1.replica.poll_timeout().unwrap();
-        net.handle(due, 1, Input::Timeout);
-        net.settle(due);
-    }
+    assert_eq!((keys(&net.nodes[1].1), keys(&net.nodes[2].1)), (1, 1));
     net.agree();
 }

@@ -12,7 +12,7 @@ fn arrives_within(limit: u64, nodes: &[Node; 2], input: impl Fn() -> Input) {
     for asks in [[true, false], [false, true], [true, true]] {
         for delivered in 0.. {
             let [mut one, mut other] = nodes.clone();
-            let mut pair = Pair::start([&mut one, &mut other], asks, false);
+            let mut pair = Pair::start([&mut one, &mut other], asks);
             if !(0..delivered).all(|_| pair.deliver()) {
                 break;
             }

@@ -10,7 +10,7 @@ use crate::{
         entry::{AccessOp, FeedPin},
         space::Role,
     },
-    replication::proto::{replica::Change as Access, sync::Notice},
+    replication::proto::replica::Change as Access,
 };
 
 const ADMIN: u8 = 2;
@@ -231,25 +231,11 @@ fn an_expelled_member_with_refused_writes_falls_nearly_silent() {
     pair.run(3600);
     assert!(pair.sent <= 60, "{} messages in an hour", pair.sent);
     assert_eq!(pair.problems(0), []);
-}
 
-#[test]
-fn who_is_expelled_by_an_older_release_sees_its_writes_refused() {
-    let [mut founder, _, mut me] = team(Mode::Granted, Role::Writer);
-    write(&mut me).unwrap();
-    meet(&mut founder, &mut me);
-    change(&mut founder, ME, Access::Remove);
-    let mut pair = Pair::connect_as([&mut founder, &mut me], true);
-    pair.write(1);
-    pair.run(200);
-    for _ in 0..20 {
-        pair.run(30);
-        let problems = pair.problems(1);
-        assert!(
-            matches!(problems[..], [Warning::Refused { .. }, Warning::Older { .. }]),
-            "{problems:?}"
-        );
-    }
+    let change = Access::Grant(Role::Writer);
+    pair.handle(0, Input::Change { token: 1, member: peer(ME), change });
+    pair.run(2);
+    assert_eq!(pair.nodes[1].replica.role(), Some(Role::Writer), "a new grant arrives at once");
 }
 
 #[test]
@@ -292,6 +278,8 @@ fn the_trash_takes_all_that_a_removal_revokes() {
     }
     meet(&mut me, &mut founder);
     change(&mut admin, ME, Access::Remove);
+    // A restored replica signs no keep.
+    founder.replica.note_restored();
     meet(&mut admin, &mut founder);
     assert_eq!(founder.replica.revoked().unwrap()[0].entries, 2);
 }

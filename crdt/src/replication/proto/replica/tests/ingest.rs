@@ -191,7 +191,7 @@ fn feeds_beyond_the_configured_number_are_refused() {
 }
 
 #[test]
-fn who_is_refused_sends_no_more_of_the_feed_and_compares_anew() {
+fn a_rejection_stops_the_feed_until_the_next_comparison() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     node.write(NOW, 1);
@@ -205,7 +205,8 @@ fn who_is_refused_sends_no_more_of_the_feed_and_compares_anew() {
     );
     // The peer has nothing, so it gets both.
     node.say(NOW, 1, &hello(false, digest(&[])));
-    assert_eq!(entries(&node.say(NOW, 1, &rows(false, &[]))).len(), 2);
+    node.say(NOW, 1, &rows(false, &[]));
+    assert_eq!(entries(&node.request_all(NOW, 1)).len(), 2);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use automerge::{AutoCommit, ROOT, ReadDoc as _, transaction::Transactable as _};
 
 use super::{
-    members::{OWNER, change, exchange, has, member, write},
+    members::{OWNER, change, exchange, member, write},
     *,
 };
 use crate::{
@@ -177,34 +177,20 @@ fn read_each_kind(node: &Node) -> (Vec<u8>, i128, usize) {
 }
 
 #[test]
-fn writes_in_late_feeds_arrive_once_and_hold_up_nobody_at_an_earlier_release() {
+fn writes_beyond_a_peers_feed_limit_arrive_once_when_it_is_raised() {
     let mut phone = Node::new();
     let mut editor = AutoCommit::new();
     for life in 1..=MAX_INCARNATIONS + 3 {
         phone.handle(NOW, Input::Wall(Wall::from_millis(WALL.as_millis() + life as u64)));
         write_in_new_feed(&mut phone).unwrap();
-        assert_eq!(phone.replica.has_late_feeds(), life > MAX_INCARNATIONS);
         if life >= MAX_INCARNATIONS {
             write_each_kind(&mut phone, &mut editor, &life.to_string());
         }
     }
-    let earlier_release = Config { max_feeds: 2 * MAX_INCARNATIONS, ..Config::default() };
-    let mut server = Node::open(2, earlier_release, Memory::new(), None);
+    let low_limit = Config { max_feeds: 2 * MAX_INCARNATIONS, ..Config::default() };
+    let mut server = Node::open(2, low_limit, Memory::new(), None);
     exchange([(100, &mut phone), (2, &mut server)]);
     assert_eq!(read_each_kind(&server), (b"1024".to_vec(), 1, 1));
-
-    // A friend cites a late feed, which the server has forgotten.
-    let mut friend = Node::open(3, Config::default(), phone.replica.base_mut().clone(), None);
-    friend.connect(NOW, 2);
-    server.connect(NOW, 3);
-    server.replica.log.forget_credentials();
-    let cites = vec![phone.replica.own().unwrap()];
-    friend.handle(NOW, Input::Write { token: 1, draft: Draft::new(), cites });
-    for message in sent(&friend.sync(NOW)) {
-        server.say(NOW, 3, &message);
-    }
-    server.sync(NOW);
-    assert!(has(&server, &friend.own.unwrap()));
 
     let mut server = Node::open(2, Config::default(), mem::take(server.replica.base_mut()), None);
     exchange([(100, &mut phone), (2, &mut server)]);

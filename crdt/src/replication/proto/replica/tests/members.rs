@@ -30,17 +30,20 @@ pub(super) fn member(mode: Mode, seed: u8, is_founder: bool) -> Node {
 /// Syncs two replicas until both are idle. Returns the number of entries that each sent.
 pub(super) fn exchange(nodes: [(u8, &mut Node); 2]) -> [usize; 2] {
     let [(one, first), (other, second)] = nodes;
+    // Those belong to other sessions.
+    first.notices();
+    second.notices();
     let mut sent_by = [0, 0];
     let mut to_second =
-        replies(first, &mut sent_by[0], Input::Connected { peer: peer(other), opens: true });
+        replies(first, other, &mut sent_by[0], Input::Connected { peer: peer(other), opens: true });
     let mut to_first =
-        replies(second, &mut sent_by[1], Input::Connected { peer: peer(one), opens: false });
+        replies(second, one, &mut sent_by[1], Input::Connected { peer: peer(one), opens: false });
     while !to_first.is_empty() || !to_second.is_empty() {
         for bytes in mem::take(&mut to_first) {
-            to_second.extend(replies(first, &mut sent_by[0], heard(other, bytes)));
+            to_second.extend(replies(first, other, &mut sent_by[0], heard(other, bytes)));
         }
         for bytes in mem::take(&mut to_second) {
-            to_first.extend(replies(second, &mut sent_by[1], heard(one, bytes)));
+            to_first.extend(replies(second, one, &mut sent_by[1], heard(one, bytes)));
         }
     }
     first.handle(NOW, Input::Disconnected { peer: peer(other) });
@@ -52,13 +55,15 @@ fn heard(from: u8, bytes: Vec<u8>) -> Input {
     Input::Message { from: peer(from), bytes }
 }
 
-/// Handles an input, syncs the disk, and returns the messages sent.
-fn replies(node: &mut Node, entries_sent: &mut usize, input: Input) -> Vec<Vec<u8>> {
+/// Handles an input, syncs the disk, and returns the messages and notices for a peer.
+fn replies(node: &mut Node, to: u8, entries_sent: &mut usize, input: Input) -> Vec<Vec<u8>> {
     let mut outputs = node.handle(NOW, input);
     outputs.extend(node.sync(NOW));
     assert!(!outputs.iter().any(|output| matches!(output, Output::Close { fault: Some(_), .. })));
     *entries_sent += entries(&outputs).len();
-    sent(&outputs).iter().map(Message::encode).collect()
+    let notices = node.notices().into_iter().filter(|(recipient, _)| *recipient == peer(to));
+    let notices = notices.map(|(_, notice)| notice.encode());
+    sent(&outputs).iter().map(Message::encode).chain(notices).collect()
 }
 
 pub(super) fn change(node: &mut Node, member: u8, change: Access) {

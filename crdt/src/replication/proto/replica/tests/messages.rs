@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn nothing_is_said_of_an_own_entry_before_it_is_synced() {
+fn a_local_entry_is_not_shown_before_it_is_synced() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     let before = node.replica.digest();
@@ -27,7 +27,7 @@ fn nothing_is_said_of_an_own_entry_before_it_is_synced() {
 }
 
 #[test]
-fn what_is_synced_is_sent_and_nothing_behind_it() {
+fn only_synced_entries_are_sent() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     node.write(NOW, 1);
@@ -56,7 +56,7 @@ fn a_peers_entry_is_acknowledged_once_it_is_synced() {
 }
 
 #[test]
-fn what_came_in_one_session_isn_t_acknowledged_in_the_next() {
+fn an_entry_is_not_acknowledged_in_a_later_session() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     assert_eq!(node.say(NOW, 1, &offer(1, &entry(1, None, 1))), []);
@@ -69,7 +69,7 @@ fn what_came_in_one_session_isn_t_acknowledged_in_the_next() {
 }
 
 #[test]
-fn own_entries_are_pushed_to_who_has_those_before_and_others_are_announced() {
+fn local_entries_are_pushed_and_others_are_announced() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     node.handle(NOW, Input::Connected { peer: peer(2), opens: false });
@@ -93,16 +93,19 @@ fn own_entries_are_pushed_to_who_has_those_before_and_others_are_announced() {
     node.say(NOW, 1, &ack(2, &[]));
     node.say(NOW, 3, &ack(1, &[]));
 
-    // Another author's entry is announced a second or two later.
+    // Another author's entry is announced at once to the peer that is known to lack it.
+    node.notices();
     node.say(NOW, 3, &offer(1, &entry(3, None, 1)));
     assert_eq!(to(&node.sync(NOW)), []);
+    let notices = node.notices();
+    assert!(matches!(notices[..], [(to, Notice::Grown { .. })] if to == peer(1)), "{notices:?}");
+    // The peer that hasn't sent a hello gets one a second or two later.
     let heard = node.advance(NOW + seconds(2));
-    assert!(heard.iter().all(|(at, _)| *at >= NOW + seconds(1)));
-    assert_eq!(heard.len(), 3, "a hello to each: {heard:?}");
+    assert!(matches!(heard[..], [(at, Message::Hello { .. })] if at >= NOW + seconds(1)));
 }
 
 #[test]
-fn who_is_new_is_sent_all_in_the_order_of_intake() {
+fn a_new_peer_is_sent_entries_in_ingestion_order() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     let theirs = entry(1, None, 1);
@@ -121,19 +124,23 @@ fn who_is_new_is_sent_all_in_the_order_of_intake() {
 }
 
 #[test]
-fn equal_replicas_need_two_hellos_and_compare_again_after_half_a_minute() {
+fn equal_replicas_need_two_hellos_and_compare_half_a_minute_after_a_change() {
     let mut node = Node::new();
     let said = node.handle(NOW, Input::Connected { peer: peer(1), opens: true });
     let equal = hello(false, node.replica.digest());
     assert_eq!(sent(&said).len(), 1);
     assert_eq!(node.say(NOW, 1, &equal), []);
+    assert_eq!(node.replica.poll_timeout(), None);
+    node.write(NOW, 1);
+    node.sync(NOW);
+    node.say(NOW, 1, &ack(1, &[]));
     let due = node.replica.poll_timeout().unwrap();
     assert!((NOW + seconds(30)..=NOW + seconds(45)).contains(&due), "{due:?}");
     assert!(matches!(node.advance(due)[..], [(_, Message::Hello { asks: true, .. })]));
 }
 
 #[test]
-fn who_doesn_t_answer_is_left_without_blame() {
+fn a_silent_peer_times_out_without_a_fault() {
     let mut node = Node::new();
     node.handle(NOW, Input::Connected { peer: peer(1), opens: true });
     assert_eq!(node.replica.poll_timeout(), Some(NOW + seconds(30)));
@@ -143,7 +150,7 @@ fn who_doesn_t_answer_is_left_without_blame() {
 }
 
 #[test]
-fn answers_nobody_asked_for_are_a_fault() {
+fn unsolicited_replies_are_a_fault() {
     let cases: [(&str, Message); 4] = [
         ("a hello", hello(false, Hash::from_bytes([1; 32]))),
         ("all rows", rows(false, &[])),
@@ -183,7 +190,7 @@ fn a_peer_compares_once_at_a_time_and_its_rows_ascend() {
 }
 
 #[test]
-fn a_peer_has_twice_as_many_rows_at_most_as_feeds_are_taken() {
+fn a_peers_rows_are_limited_to_twice_the_feed_limit() {
     for (count, fault) in [(2, None), (3, Some(Fault::Unasked))] {
         let config = Config { max_feeds: 1, ..Config::default() };
         let mut node = Node::open(100, config, Memory::new(), None);
@@ -197,7 +204,7 @@ fn a_peer_has_twice_as_many_rows_at_most_as_feeds_are_taken() {
 }
 
 #[test]
-fn an_acknowledgement_of_what_wasn_t_sent_is_a_fault() {
+fn acknowledging_an_unsent_entry_is_a_fault() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     node.write(NOW, 1);
@@ -217,16 +224,31 @@ fn there_are_as_many_sessions_as_configured() {
 }
 
 #[test]
-fn a_hello_isn_t_put_off_for_ever_by_what_is_on_its_way() {
+fn unacknowledged_entries_defer_a_hello_by_eight_seconds() {
     let mut node = Node::new();
     node.connect(NOW, 1);
     node.write(NOW, 1);
     assert_eq!(entries(&node.sync(NOW)).len(), 1, "never acknowledged");
-    node.connect(NOW, 2);
-    node.say(NOW, 2, &offer(1, &entry(2, None, 1)));
-    node.sync(NOW);
-    let said = node.advance(NOW + seconds(12));
-    assert!(said.len() >= 2, "the silent one is told of news too: {said:?}");
-    let late = said.iter().filter(|(at, _)| *at >= NOW + seconds(8)).count();
-    assert_eq!(late, 1, "when it had eight seconds to acknowledge");
+    let due = node.replica.poll_timeout().unwrap();
+    let said = node.advance(due + seconds(12));
+    assert!(
+        matches!(said[..], [(at, Message::Hello { .. })] if at == due + seconds(8)),
+        "{said:?}"
+    );
+}
+
+#[test]
+fn a_hello_with_a_lower_version_ends_the_session() {
+    for version in 0..=VERSION + 1 {
+        for asks in [false, true] {
+            let mut node = Node::new();
+            node.write(NOW, 1);
+            node.sync(NOW);
+            node.handle(NOW, Input::Connected { peer: peer(1), opens: !asks });
+            let hello = Message::Hello { version, asks, digest: [9; 32].into(), feeds: 1 };
+            let outputs = node.say(NOW, 1, &hello);
+            assert_eq!(outputs == closed(1, Fault::Version), version < VERSION);
+            assert_eq!(node.replica.peers().count(), usize::from(version >= VERSION));
+        }
+    }
 }

@@ -9,25 +9,21 @@ pub(super) struct Pair<'a> {
     wire: VecDeque<(usize, Vec<u8>)>,
     /// The number of messages and notices sent so far.
     pub(super) sent: usize,
-    /// Whether each takes the other for an older release.
-    is_older: bool,
 }
 
 impl<'a> Pair<'a> {
     pub(super) fn connect(one: &'a mut Node, other: &'a mut Node) -> Self {
-        Self::connect_as([one, other], false)
-    }
-
-    pub(super) fn connect_as(nodes: [&'a mut Node; 2], is_older: bool) -> Self {
-        let mut pair = Self::start(nodes, [true, false], is_older);
+        let mut pair = Self::start([one, other], [true, false]);
         pair.run(0);
         pair
     }
 
     /// Starts a session in which these sides send a hello, and delivers nothing yet.
-    pub(super) fn start(nodes: [&'a mut Node; 2], asks: [bool; 2], is_older: bool) -> Self {
-        let mut pair = Self { nodes, now: NOW, wire: VecDeque::new(), sent: 0, is_older };
+    pub(super) fn start(nodes: [&'a mut Node; 2], asks: [bool; 2]) -> Self {
+        let mut pair = Self { nodes, now: NOW, wire: VecDeque::new(), sent: 0 };
         for side in [0, 1] {
+            // Those belong to other sessions.
+            pair.nodes[side].notices();
             pair.handle(side, Input::Connected { peer: pair.key(1 - side), opens: asks[side] });
         }
         pair
@@ -47,14 +43,10 @@ impl<'a> Pair<'a> {
         let is_bad =
             |output: &Output| matches!(output, Output::Close { .. } | Output::Refused { .. });
         assert!(!outputs.iter().any(is_bad), "{outputs:?}");
-        for mut message in sent(&outputs) {
-            if let (Message::Hello { version, .. }, true) = (&mut message, self.is_older) {
-                *version = 1;
-            }
+        for message in sent(&outputs) {
             self.wire.push_back((1 - side, message.encode()));
         }
         while let Some((_, notice)) = node.replica.poll_notice() {
-            assert!(!self.is_older, "an older release is sent no notice");
             assert_eq!(Message::decode(&notice), Ok(None));
             self.wire.push_back((1 - side, notice));
         }

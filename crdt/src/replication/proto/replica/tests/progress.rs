@@ -32,15 +32,6 @@ fn equal_replicas_send_nothing_until_one_changes() {
 }
 
 #[test]
-fn an_older_peer_is_named_and_still_compared_with() {
-    let [mut one, mut other] = two();
-    let mut pair = Pair::connect_as([&mut one, &mut other], true);
-    pair.run(450);
-    assert!(pair.sent >= 20);
-    assert_eq!(pair.problems(0), [Warning::Older { peer: peer(2) }]);
-}
-
-#[test]
 fn both_sides_name_a_lasting_refusal_even_while_other_entries_flow() {
     let mut writer = Node::open(1, Config::default(), Memory::new(), None);
     let mut full = Node::open(2, Config { max_feeds: 1, ..Config::default() }, Memory::new(), None);
@@ -84,7 +75,7 @@ fn catching_up_is_no_lasting_difference() {
         }
         node.say(now, 1, &hello(true, far));
         node.say(now, 1, &rows(true, &theirs));
-        let differs = matches!(node.replica.problems(now)[0], Warning::Different { .. });
+        let differs = matches!(node.replica.problems(now)[..], [Warning::Different { .. }]);
         assert_eq!(differs, round >= 7, "round {round}");
     }
 }

@@ -66,6 +66,7 @@ fn a_stranger_is_sent_neither_what_it_asks_for_nor_evidence() {
     connect_stranger(&mut node);
     let ask = Message::Ask { entry: secret.into(), floor: 0 };
     assert_eq!(node.say(NOW, STRANGER, &ask), []);
+    assert_eq!(node.request_all(NOW, STRANGER), []);
 
     let by = grants(&node)[1];
     let heads = [1, 2].map(|salt| first(MODE, feed(FORKER), FORKER, by, draft(salt)));
@@ -89,7 +90,8 @@ fn who_may_read_from_now_on_is_notified_at_once_and_who_may_no_more_is_sent_noth
     let outputs = node.handle(NOW, Input::Timeout);
     assert!(matches!(sent(&outputs)[..], [Message::Hello { asks: true, .. }]));
     node.say(NOW, STRANGER, &hello(false, digest(&[])));
-    let outputs = node.say(NOW, STRANGER, &rows(false, &[]));
+    node.say(NOW, STRANGER, &rows(false, &[]));
+    let outputs = node.request_all(NOW, STRANGER);
     assert_eq!(entries(&outputs).len(), 4, "three grants, and what was written");
     assert_eq!(pushed(&mut node).len(), 1);
 

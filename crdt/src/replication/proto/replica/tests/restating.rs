@@ -283,20 +283,6 @@ fn a_refused_withdrawal_is_retried_and_nothing_is_discarded_until_then() {
 }
 
 #[test]
-fn nothing_is_restated_in_a_feed_that_older_releases_refuse() {
-    let mut world = World::new();
-    world.write(0, &[put(1, 0), put(1, 1)]);
-    world.write(0, &[remove(1)]);
-    for incarnation in 0..1024 {
-        let earlier = FeedId { author: peer(0), incarnation };
-        let _ = world.nodes[0].replica.log.incarnations_mut().insert(earlier, Authority::Genesis);
-    }
-    let before = world.nodes[0].last();
-    world.compact();
-    assert_eq!(world.nodes[0].last(), before);
-}
-
-#[test]
 fn the_dead_values_of_an_expelled_member_are_dropped_and_its_unseen_writes_undo_nothing() {
     for is_expelled_first in [false, true] {
         let mut world = World::new();
@@ -308,6 +294,8 @@ fn the_dead_values_of_an_expelled_member_are_dropped_and_its_unseen_writes_undo_
             world.compact();
             [(0, 2), (2, 1), (2, 1)].into_iter().for_each(|(one, other)| world.meet(one, other));
         }
+        // Otherwise the third node would sign a keep for the write that the owner hasn't seen.
+        world.nodes[2].replica.note_restored();
         change(&mut world.nodes[0], 1, Access::Remove);
         world.compact();
         world.settle();

@@ -1,4 +1,4 @@
-//! Finding the documents that older releases wrote without a record.
+//! Finding *unlisted* documents: those whose changes have no record in the space's directory.
 //!
 //! Their names can't be recovered. But a document's first change depends on its template, and with
 //! the templates' hashes one can test whether a given name is in use.

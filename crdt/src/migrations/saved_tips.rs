@@ -1,4 +1,6 @@
-//! The log in which earlier releases saved the tips of their feeds, at a clean shutdown.
+//! The log in which the first releases saved the tips of their feeds, at a clean shutdown.
+//!
+//! The first commit that saves a tip moves all of them into rows, and empties the log.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,7 @@ use crate::log::proto::id::{EntryId, SpaceId};
 pub(crate) const LOG: &str = "space-ends";
 pub(crate) const MARKER: &str = "spaces-ended";
 
-/// Reads the log's tips, if their release shut down cleanly in this same folder. `None` if a record
+/// Reads the log's tips, if the node shut down cleanly in this same folder. `None` if a record
 /// is malformed.
 pub(crate) fn read(
     store: &Store,
