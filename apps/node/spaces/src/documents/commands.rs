@@ -190,7 +190,7 @@ async fn write(common: &Common, doc: &DocArgs, file: &Path) -> anyhow::Result<()
         Output::Json => output::json(&written)?,
         Output::Table => warn_if_full(doc, &written),
     }
-    // An app may have a document of that name too. An older node lacks the route.
+    // An app may have a document of that name too. The write has succeeded even if this fails.
     if let Ok(standing) = node.client.space_standing(&doc.space).await {
         let warnings = standing.problems.iter().filter(|problem| problem.is_warning);
         warnings.for_each(|warning| output::note(&output::sanitize(&warning.message)));
@@ -226,7 +226,7 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         output::note("no changes yet; `aether doc edit` or `aether doc write` creates the first");
         return Ok(());
     }
-    let names = members::names(&node, &doc.space).await;
+    let names = members::names(&node, &doc.space).await?;
     let mut table = output::table(&["TIME", "AUTHOR", "OPERATIONS", "CHANGE"]);
     for AuthoredChange { change, user, .. } in &changes {
         let device = names.get(&change.author).cloned();

@@ -192,7 +192,7 @@ pub enum Space {
     },
     /// Drop old values on all nodes, now and whenever it pays; owners only
     ///
-    /// A new space does this by itself. Nodes of earlier releases can't join the space afterwards.
+    /// A new space does this by itself.
     Checkpoint {
         /// The space's id or name
         space: String,

@@ -128,7 +128,7 @@ async fn join(node: &Connected, ticket: &str, timeout: Duration) -> anyhow::Resu
         waited += QUIET;
         let later = node.explain(node.client.space(&space.id, false).await)?;
         is_arriving =
-            later.status.entries > space.status.entries || expects_more(node, &later).await;
+            later.status.entries > space.status.entries || expects_more(node, &later).await?;
         space = later;
         if !is_arriving && (space.status.entries > 0 || waited >= FIRST_ENTRY_TIMEOUT) {
             break;
@@ -151,10 +151,10 @@ async fn join(node: &Connected, ticket: &str, timeout: Duration) -> anyhow::Resu
 }
 
 /// Whether a peer has more to send. On a slow link, one large entry takes many seconds.
-async fn expects_more(node: &Connected, space: &types::Space) -> bool {
-    // Earlier releases don't say.
-    let Ok(sync) = node.client.space_sync(&space.id).await else { return false };
-    sync.warnings.is_empty() && sync.peers.iter().any(|peer| peer.is_ahead || peer.awaits_reply)
+async fn expects_more(node: &Connected, space: &types::Space) -> anyhow::Result<bool> {
+    let sync = node.explain(node.client.space_sync(&space.id).await)?;
+    let is_busy = sync.peers.iter().any(|peer| peer.is_ahead || peer.awaits_reply);
+    Ok(sync.warnings.is_empty() && is_busy)
 }
 
 /// Says so if a list may lack what the node can't read.
@@ -341,13 +341,11 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
     ] {
         table.add_row([Cell::new(name), value]);
     }
-    table.add_rows(size::rows(&node, &space.id).await);
+    table.add_rows(size::rows(&node, &space.id).await?);
     output::line(&table.trim_fmt())?;
     status.warnings.iter().for_each(|warning| output::note(&output::sanitize(warning)));
-    // An older node lacks the route.
-    if let Ok(standing) = node.client.space_standing(&space.id).await {
-        let notes = standing.problems.iter().filter(|problem| !problem.is_warning);
-        notes.for_each(|note| output::note(&output::sanitize(&note.message)));
-    }
+    let standing = node.explain(node.client.space_standing(&space.id).await)?;
+    let notes = standing.problems.iter().filter(|problem| !problem.is_warning);
+    notes.for_each(|note| output::note(&output::sanitize(&note.message)));
     Ok(())
 }

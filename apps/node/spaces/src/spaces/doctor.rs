@@ -63,7 +63,7 @@ async fn check_size(space: &Space) -> Option<Finding> {
         HumanBytes(size.live)
     );
     let advice = format!("on an owner's node, run `aether space checkpoint {}`", space.id());
-    // Automatic checkpoints pause for an owner that is away, and for a node of an earlier release.
+    // Automatic checkpoints pause while no owner is online.
     let is_overdue = size.dead > OVERDUE_BYTES.max(4 * size.live);
     (!size.has_checkpoints || is_overdue).then(|| info("spaces", &says, Some(&advice)))
 }

@@ -198,7 +198,7 @@ fn describe(PeerPresence { peer, value: AnyJson(value) }: PeerPresence<AnyJson>)
 
 pub(super) fn problem(error: PresenceError) -> Problem {
     let status = match error {
-        PresenceError::Closed | PresenceError::Topic(_) => StatusCode::SERVICE_UNAVAILABLE,
+        PresenceError::Closed => StatusCode::SERVICE_UNAVAILABLE,
         PresenceError::Left => StatusCode::CONFLICT,
         PresenceError::Set(_) => StatusCode::PAYLOAD_TOO_LARGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,

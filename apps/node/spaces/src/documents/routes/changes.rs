@@ -284,7 +284,7 @@ async fn about(space: &Space, document: &Document, dropped: Vec<String>) -> Opti
     let name = document.name();
     let has_namesake = match templates_of(space, name).await {
         Ok(all) => all.iter().any(|other| other != document.template()),
-        // An older release wrote a document of that name, which may be this one.
+        // A document of that name has no recorded template, and may be this one.
         Err(_) => {
             matches!(document.check_template().await, Err(DocumentError::OtherTemplate { .. }))
         }

@@ -37,7 +37,7 @@ pub(super) async fn export(
         bail!("{} already exists; choose another name, or pass --force", file.display());
     }
     let node = Connected::new(common, remote)?;
-    let absent = absent_attachment(&node, space).await;
+    let absent = absent_attachment(&node, space).await?;
 
     let partial = save_as(file, Readers::Default);
     let partial = partial.with_context(|| format!("failed to create {}", file.display()))?;
@@ -62,8 +62,8 @@ pub(super) async fn export(
     }
     committed.with_context(failed)?;
     bar.finish_and_clear();
-    // The export may have found one damaged.
-    if let Some(name) = absent.or(absent_attachment(&node, space).await) {
+    // The export may have found one damaged. The archive is complete even if this fails.
+    if let Some(name) = absent.or(absent_attachment(&node, space).await.unwrap_or_default()) {
         let name = output::sanitize(&name);
         output::note(&format!(
             "the archive lacks the content of attachments that this node doesn't have, such as \
@@ -73,15 +73,16 @@ pub(super) async fn export(
     print_summary(common, file, &contents)
 }
 
-/// Returns the name of an attachment whose content isn't on the node. Older nodes list none.
-async fn absent_attachment(node: &Connected, space: &str) -> Option<String> {
+/// Returns the name of an attachment whose content isn't on the node.
+async fn absent_attachment(node: &Connected, space: &str) -> anyhow::Result<Option<String>> {
     let mut after: Option<String> = None;
     loop {
-        let page = node.client.attachments(space, "", after.as_deref()).await.ok()?;
+        let page = node.explain(node.client.attachments(space, "", after.as_deref()).await)?;
         if let Some(file) = page.attachments.into_iter().find(|file| !file.is_local) {
-            return Some(file.name);
+            return Ok(Some(file.name));
         }
-        after = Some(page.next?);
+        let Some(next) = page.next else { return Ok(None) };
+        after = Some(next);
     }
 }
 

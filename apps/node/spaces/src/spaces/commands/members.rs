@@ -9,18 +9,21 @@ use serde_json::json;
 
 use crate::spaces::{cli::Member, words::OwnerArgs};
 
-/// Returns a private space's people and nodes. Other spaces, and older nodes, have none.
-async fn people(node: &Connected, space: &str) -> Vec<SpaceParticipant> {
-    let found = node.client.space_people(space).await.ok().filter(|of| of.access == "private");
-    found.map(|found| found.people).unwrap_or_default()
+/// Returns a private space's people and nodes. Other spaces have none.
+async fn people(node: &Connected, space: &str) -> anyhow::Result<Vec<SpaceParticipant>> {
+    let found = node.explain(node.client.space_people(space).await)?;
+    Ok(if found.access == "private" { found.people } else { Vec::new() })
 }
 
 /// Returns the names of the nodes that belong to people, such as `Ada (phone)`.
-pub(crate) async fn names(node: &Connected, space: &str) -> BTreeMap<PeerId, String> {
-    let named = people(node, space).await.into_iter().filter_map(|one| {
+pub(crate) async fn names(
+    node: &Connected,
+    space: &str,
+) -> anyhow::Result<BTreeMap<PeerId, String>> {
+    let named = people(node, space).await?.into_iter().filter_map(|one| {
         Some((one.peer, output::sanitize(&format!("{} ({})", one.person_name?, one.name?))))
     });
-    named.collect()
+    Ok(named.collect())
 }
 
 pub(crate) fn table(people: &[SpaceParticipant]) -> String {
@@ -41,10 +44,9 @@ pub(crate) fn table(people: &[SpaceParticipant]) -> String {
 pub(super) async fn members(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<()> {
     let node = Connected::new(common, remote)?;
     let members = node.explain(node.client.space_members(space).await)?;
-    let people = people(&node, space).await;
-    // An older node has no guests to tell of.
-    let guests = node.client.space_guests(space).await.unwrap_or_default();
-    let invites = node.client.space_invites(space).await.unwrap_or_default();
+    let people = people(&node, space).await?;
+    let guests = node.explain(node.client.space_guests(space).await)?;
+    let invites = node.explain(node.client.space_invites(space).await)?;
     match (common.output, people.is_empty()) {
         (Output::Json, _) => {
             let mut all = json!({ "members": members.members });
@@ -131,7 +133,8 @@ pub(super) async fn expel(
             "this node's tickets and invites admit nobody new; `aether space invite` makes a link",
         );
     }
-    let people = people(node, space).await;
+    // The member is expelled even if this fails.
+    let people = people(node, space).await.unwrap_or_default();
     let person = people.iter().find(|one| one.peer == peer).and_then(|one| one.person);
     if let Some(one) = people.iter().find(|one| Some(one.peer) == person && one.role.is_some()) {
         output::note(&format!(

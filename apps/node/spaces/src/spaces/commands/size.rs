@@ -12,9 +12,12 @@ use super::{archive, explain_owner};
 /// The size up to which a node counts the dead bytes at each request.
 const EXACT_BYTES: u64 = 1 << 20;
 
-/// Returns nothing if the node is of an earlier release.
-pub(super) async fn read(node: &Connected, space: &str) -> Option<types::SpaceBytes> {
-    node.client.space_sync(space).await.ok()?.bytes
+/// Returns the size of a space, unless the node failed to measure it.
+pub(super) async fn read(
+    node: &Connected,
+    space: &str,
+) -> anyhow::Result<Option<types::SpaceBytes>> {
+    Ok(node.explain(node.client.space_sync(space).await)?.bytes)
 }
 
 /// Prints a space as JSON, with its size.
@@ -26,17 +29,17 @@ pub(super) async fn print_json(node: &Connected, space: &types::Space) -> anyhow
         #[serde(skip_serializing_if = "Option::is_none")]
         bytes: Option<types::SpaceBytes>,
     }
-    Ok(output::json(&Shown { space, bytes: read(node, &space.id).await })?)
+    Ok(output::json(&Shown { space, bytes: read(node, &space.id).await? })?)
 }
 
 /// Returns the rows that `aether space show` has about the size.
-pub(super) async fn rows(node: &Connected, space: &str) -> Vec<[String; 2]> {
-    let Some(bytes) = read(node, space).await else { return Vec::new() };
+pub(super) async fn rows(node: &Connected, space: &str) -> anyhow::Result<Vec<[String; 2]>> {
+    let Some(bytes) = read(node, space).await? else { return Ok(Vec::new()) };
     let [live, dead, trashed] = [bytes.live, bytes.dead, bytes.trashed].map(HumanBytes);
-    vec![
+    Ok(vec![
         ["size".to_owned(), format!("{live} live, {dead} dead, {trashed} in the trash")],
         ["checkpoints".to_owned(), if bytes.has_checkpoints { "on" } else { "off" }.to_owned()],
-    ]
+    ])
 }
 
 pub(super) async fn checkpoint(
@@ -44,7 +47,7 @@ pub(super) async fn checkpoint(
     space: &str,
     words: Option<String>,
 ) -> anyhow::Result<()> {
-    let before = read(node, space).await;
+    let before = read(node, space).await?;
     let made = node.client.checkpoint_space(space, words.as_deref()).await;
     explain_owner(node, space, words.is_some(), made).await?;
     match before {

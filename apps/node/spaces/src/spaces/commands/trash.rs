@@ -85,7 +85,7 @@ pub(super) async fn list(common: &Common, args: &TrashArgs) -> anyhow::Result<()
         output::note("nothing found in the trash");
         return Ok(());
     }
-    let names = names(&node, &args.space).await;
+    let names = names(&node, &args.space).await?;
     let mut table = output::table(&["ID", "WHAT", "WAS", "DEVICE", "TIME"]);
     for item in &items {
         let was = match item.kind.as_str() {
@@ -127,8 +127,8 @@ fn summary(restored: &SpaceRestored) -> String {
 
 /// Says that a restoration may be incomplete. A space of people is private, and keeps its trash.
 async fn note_checkpoints(node: &Connected, space: &str) {
-    let has_checkpoints = size::read(node, space).await.is_some_and(|bytes| bytes.has_checkpoints);
-    if has_checkpoints && names(node, space).await.is_empty() {
+    let Ok(Some(bytes)) = size::read(node, space).await else { return };
+    if bytes.has_checkpoints && names(node, space).await.is_ok_and(|names| names.is_empty()) {
         output::note("values that a checkpoint has dropped can only be restored from a backup");
     }
 }

@@ -67,7 +67,7 @@ pub(crate) async fn with_notes(
     let noting = async {
         let mut before = None;
         loop {
-            // The watch itself reports a node that is gone, and an older node lacks the route.
+            // The watch itself reports a node that is gone.
             if let Ok(now) = node.client.space_standing(space).await {
                 for note in news(before.as_ref(), &now) {
                     output::note(&output::sanitize(&note));

@@ -54,8 +54,8 @@ pub(super) async fn compact(
 }
 
 /// Drops overwritten and removed values on all nodes, with the entries that held them, and lets the
-/// owners do so unasked from now on. Values and their authors stay as they are. Nodes of earlier
-/// releases can't join the space afterwards. Responds once the checkpoint is durable on this node.
+/// owners do so unasked from now on. Values and their authors stay as they are. Responds once the
+/// checkpoint is durable on this node.
 #[utoipa::path(post, path = "/v1/spaces/{space}/checkpoint",
     params(
         ("space" = String, Path, description = "The id, or the name if it is unique."),
@@ -65,7 +65,7 @@ pub(super) async fn compact(
         (status = 204),
         (status = 403, description = "This node isn't an owner.", body = Problem),
         (status = 404, description = "Not found.", body = Problem),
-        (status = 409, description = "A node runs an earlier release.", body = Problem),
+        (status = 409, description = "The space is closed.", body = Problem),
         (status = 422, description = "The recovery words are invalid.", body = Problem),
         (status = 503, description = "Overloaded or shutting down.", body = Problem),
         (status = 507, description = "The change can't be stored.", body = Problem),
@@ -85,9 +85,7 @@ fn compact_problem(error: CompactError) -> Problem {
     let status = match error {
         CompactError::Owner => StatusCode::FORBIDDEN,
         CompactError::Closed => StatusCode::SERVICE_UNAVAILABLE,
-        CompactError::Restored
-        | CompactError::EarlierRelease(_)
-        | CompactError::Write(WriteFailed::Left) => StatusCode::CONFLICT,
+        CompactError::Restored | CompactError::Write(WriteFailed::Left) => StatusCode::CONFLICT,
         CompactError::Write(failed) => return write_problem(failed.into()),
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
