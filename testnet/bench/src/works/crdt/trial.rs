@@ -356,6 +356,10 @@ impl MemoryReplica {
                 _ => {}
             }
         }
+        while let Some((_, notice)) = self.replica.poll_notice() {
+            self.bytes += notice.len() as u64;
+            self.outbox.push(notice);
+        }
     }
 
     fn put(&mut self, rng: &mut ChaCha8Rng, count: u64) -> anyhow::Result<()> {

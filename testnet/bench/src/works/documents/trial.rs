@@ -10,7 +10,6 @@ use aether_core::{Protocol as _, PublicKey, SecretKey, Time};
 use aether_crdt::{
     Spaces,
     proto::{
-        book,
         document::{
             ActorId,
             body::{Body, Settings},
@@ -26,6 +25,7 @@ use aether_crdt::{
         id::{FeedId, Position},
         replica::{self, Input, Output, Replica},
         space::{Genesis, Mode},
+        store,
         time::Wall,
     },
 };
@@ -221,6 +221,9 @@ impl MemoryReplica {
                 _ => {}
             }
         }
+        while let Some((_, notice)) = self.replica.poll_notice() {
+            self.outbox.push(notice);
+        }
         Ok(())
     }
 }
@@ -257,10 +260,10 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
             other.handle(Input::Message { from: one.key, bytes })?;
         }
         let rows = other.replica.book().rows();
-        for found in book::changes(rows, &letter(), at) {
+        for found in store::changes(rows, &letter(), at) {
             let (position, local, tip) = found?;
             at = position;
-            let entry = book::entry(rows, local, tip)?.context("a stored entry is missing")?;
+            let entry = store::entry(rows, local, tip)?.context("a stored entry is missing")?;
             for (_, op) in entry.payload().ops() {
                 let (_, chunk) = read_op(op).context("operation is not a change")?;
                 document.receive(Time::ZERO, chunk, &writer, |_| true)?;
