@@ -69,7 +69,7 @@ impl Carrying {
         writer: &mut Writer<'_, B>,
         withdrawals: &mut Withdrawals,
         clock: &WallClock,
-        signs_keeps: bool,
+        keeps_own_feeds: bool,
     ) -> Result<bool, B::Error> {
         let now = writer.now;
         self.early.copy(writer)?;
@@ -81,7 +81,7 @@ impl Carrying {
         let is_removal = revoked.keys().any(|feed| !writer.log.is_open(feed));
         let is_access_changed = is_removal || self.access_ops != writer.access().len();
         if is_access_changed {
-            self.on_access_changed(writer, signs_keeps)?;
+            self.on_access_changed(writer, keeps_own_feeds)?;
         }
         let ends_offers = !writer.store().spares().has_room_for_offers()
             || self.offers_expire.is_some_and(|at| at <= now);
@@ -104,10 +104,10 @@ impl Carrying {
     fn on_access_changed<B: Base>(
         &mut self,
         writer: &mut Writer<'_, B>,
-        signs_keeps: bool,
+        keeps_own_feeds: bool,
     ) -> Result<(), B::Error> {
         self.access_ops = writer.access().len();
-        if signs_keeps {
+        if keeps_own_feeds && writer.may_write() {
             keep_own_feeds(writer)?;
         }
         let store = writer.store_mut();

@@ -76,10 +76,9 @@ impl<B: Base> Replica<B> {
         self.pass_on_changes(now);
         self.log.activate_keys()?;
         let clock = self.clock;
-        let (mut writer, Repairs { carrying, withdrawals, .. }, keeping) =
-            self.writer_with_repairs(now);
-        let signs_keeps = keeping.signs(&writer);
-        let has_spares = carrying.carry(&mut writer, withdrawals, &clock, signs_keeps)?;
+        let keeps_own_feeds = !self.is_in_first_sync();
+        let (mut writer, Repairs { carrying, withdrawals, .. }, _) = self.writer_with_repairs(now);
+        let has_spares = carrying.carry(&mut writer, withdrawals, &clock, keeps_own_feeds)?;
         // A repair may have signed a removal or a keep.
         self.keep_accepted(now)?;
         self.tend_trash(now)?;

@@ -114,6 +114,11 @@ impl<B: Base> Replica<B> {
         });
     }
 
+    /// Whether the replica is new or restored, and a peer has shown entries that it lacks.
+    pub(super) fn is_in_first_sync(&self) -> bool {
+        self.keeping.awaits_first_sync && self.sync_peers().any(|peer| peer.is_ahead)
+    }
+
     pub(super) fn keep_accepted(&mut self, now: Time) -> Result<(), B::Error> {
         let (mut writer, _, keeping) = self.writer_with_repairs(now);
         keeping.keep_accepted(&mut writer)

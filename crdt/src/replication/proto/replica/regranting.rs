@@ -6,7 +6,8 @@
 //! [keep](super::keeping) of its revoked entries.
 //!
 //! A feed needs no keep if it was *reissued*: signed anew as the feed with the next incarnation
-//! number. No replica writes that format, but all read it.
+//! number. No replica writes that format, but all read it. So a replica that is in the middle of
+//! its first sync waits for the end, in case such a feed arrives.
 
 use super::{
     space_log::SpaceLog,
