@@ -213,8 +213,9 @@ impl Files {
             return Ok(Swept { wanted, is_done: true, has_trash: false });
         }
         let store = EntryStore::open(Overlay::new(rows))?;
-        if self.space().genesis.is_private() && !store.stale().is_empty() {
-            // Names whose keys came late show only after the rebuild.
+        if !store.stale().is_empty() {
+            // Names that have returned from the trash, or whose keys came late, show only after the
+            // rebuild.
             return Ok(Swept { wanted, is_done: false, has_trash: false });
         }
         let has_trash = self.spare_trash(&store, &mut unnamed, empties)?;
