@@ -175,7 +175,7 @@ fn what_limits_transfers_is_named() {
     {
         let mut limits = aether_mesh::CircuitLimits::default();
         limits.bytes = Some(bytes);
-        let relay = (aether_mesh::PeerId::random(), limits, peers);
+        let relay = (PeerId::random(), limits, peers);
         has(&finding_text("relay", hinders, |facts| facts.links.relays.push(relay)), &["iB"]);
     }
     let missing = finding_text("relay", true, |facts| facts.links.missing_relays.push("R".into()));
@@ -184,7 +184,7 @@ fn what_limits_transfers_is_named() {
 
 #[test]
 fn a_clock_that_outruns_a_relays_reservations_is_named() {
-    let relay = Some(aether_mesh::PeerId::random());
+    let relay = Some(PeerId::random());
     has(&finding_text("clock", true, |facts| facts.links.relay_behind = relay), &["ahead", "NTP"]);
 }
 
@@ -194,7 +194,7 @@ fn the_signs_of_a_split_are_named() {
     has(&seedless, &["no seed", "203.0.113.10"]);
     let lose = |facts: &mut Facts, count| {
         facts.members = 7;
-        facts.missing.members = vec![aether_mesh::PeerId::random(); count];
+        facts.missing.members = vec![PeerId::random(); count];
     };
     has(&finding_text("split", false, |facts| lose(facts, 4)), &["4 of the 12 members"]);
     let mut few = at_home();
