@@ -165,7 +165,8 @@ fn the_table_lists_every_key_and_no_other() {
 #[test]
 fn the_default_file_sets_nothing_and_its_examples_are_valid() {
     let default_file = keys::default_file(&keys::all(SECTIONS));
-    assert!(load_from(&default_file, &[], Vec::new()).unwrap().given.is_empty());
+    let shown = |text: &str| load_from(text, &[], Vec::new()).unwrap().to_json().unwrap();
+    assert_eq!(shown(&default_file), shown(""));
     // Examples that abbreviate a peer id with dots are skipped; all others must be valid when
     // uncommented.
     let uncommented: String = default_file

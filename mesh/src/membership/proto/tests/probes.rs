@@ -218,7 +218,8 @@ fn recovered_local_health_does_not_shorten_running_suspicions() {
     assert!(doubt >= 2 && suspects.len() >= 2, "{doubt} {suspects:?}");
     // One suspect responds again, and its acks restore local health.
     fixture.answering.insert(peer(suspects[0]));
-    fixture.roster.forget_probe(&peer(suspects[0]));
+    // A member isn't probed twice at once.
+    fixture.roster.probes.retain(|_, probe| probe.target != peer(suspects[0]));
     for _ in 0..10 {
         fixture.handle(Input::Disconnected { peer: peer(suspects[0]) });
         fixture.pass_ms(1);
