@@ -29,7 +29,7 @@
 //!
 //! # Order independence
 //!
-//! [`apply`] accepts entries in any order that puts ancestors first within each feed. It stores
+//! `apply` accepts entries in any order that puts ancestors first within each feed. It stores
 //! rows for each live value and for each *absent* dot, one that was referenced and may still
 //! arrive.
 //!

@@ -42,7 +42,6 @@ use std::{collections::BTreeSet, ops::Range};
 
 use aether_core::PublicKey;
 
-pub(crate) use self::revocation::unpack as unpack_staged;
 pub(super) use self::traces::is_reissued_as;
 pub use self::{
     catalog::{Catalog, FeedRecord},
@@ -56,10 +55,10 @@ pub(crate) use self::{
     document_log::{DocumentLog, Source, visit_entries},
     keyring::opened,
     lost::{LosingBranch, has_built_on},
-    revocation::Revoked,
+    revocation::{Revoked, unpack as unpack_staged},
     spares::{spare, spare_with},
     traces::has_proof,
-    trash::{RETENTION, TrashedChain},
+    trash::TrashedChain,
 };
 #[cfg(feature = "net")]
 pub(crate) use self::{
@@ -67,6 +66,7 @@ pub(crate) use self::{
     discarded::ends_dropping,
     private::{has_locked, opened_late},
     restated::has_restated,
+    trash::RETENTION,
 };
 use super::{
     entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
