@@ -208,7 +208,7 @@ impl Chain {
         };
         let mark = row(&group, RESTORING, &[]);
         if chain.has_missed_an_election()? {
-            tracing::warn!(%group, "this node has missed a validator election: fetching a snapshot");
+            tracing::warn!(%group, "this node has missed a validator election");
             let mut batch = Batch::new();
             batch.put(&chain.rows, mark.clone(), &[]);
             store.commit(batch, Durability::Synced).wait()?;

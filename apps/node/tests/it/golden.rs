@@ -24,7 +24,7 @@ pub(crate) fn assert_golden(name: &str, lines: &[String]) {
     assert_eq!(
         lines.get(at).map(String::as_str),
         golden.get(at).copied(),
-        "{name} differs at line {}: run with UPDATE_GOLDEN=1, and give each break its step in the changelog",
+        "{name} differs at line {}: run with UPDATE_GOLDEN=1, and note any break in the changelog",
         at + 1
     );
 }

@@ -91,6 +91,11 @@ impl Network {
             BehaviourEvent::Identify(event) => {
                 self.libp2p_metrics.record(&event);
                 match event {
+                    identify::Event::Received { peer_id, info, .. }
+                        if outdated::is_outdated(&info.agent_version) =>
+                    {
+                        self.refuse_outdated(peer_id);
+                    }
                     identify::Event::Received { peer_id, info, connection_id } => {
                         self.on_identified(peer_id, connection_id, info);
                     }
@@ -307,9 +312,6 @@ impl Network {
     }
 
     fn on_identified(&mut self, peer: PeerId, connection: ConnectionId, info: identify::Info) {
-        if outdated::is_outdated(&info.agent_version) {
-            return self.refuse_outdated(peer);
-        }
         let theirs = &info.protocol_version;
         if theirs.starts_with("/aether/") && *theirs != identify_protocol(&self.mesh) {
             return self.on_other_mesh(peer, connection, info);

@@ -97,8 +97,8 @@ impl Resource for Founded {
 
     fn found(&self) -> BoxFuture<'_, Result<(), Problem>> {
         async {
-            // A random moment of 1970 gives each founding its own id. The clock would do too, but no
-            // block could be made while it is ahead.
+            // A random moment of 1970 gives each founding its own id. The clock would do too, but
+            // no block could be made while it is ahead.
             let [a, b, c, d, ..] = identity::generate().map_err(Problem::busy)?.to_bytes();
             let genesis =
                 Genesis { time: u32::from_be_bytes([a, b, c, d]).into(), ..self.genesis.clone() };

@@ -51,7 +51,8 @@ fn sizes_may_have_units() {
     let file = "[blobs]\nquota = '1.5 G'\n[cdn]\ndisk = 4096\nmemory = '8GiB'\n";
     let variables = [("AETHER_NETWORK__MAX_MEMORY", "500MB")];
     let loaded = load_from(file, &variables, Vec::new()).unwrap();
-    let (settings, cdn) = (&loaded.node, loaded.section::<Cdn>().unwrap());
+    let settings = &loaded.node;
+    let cdn: Cdn = loaded.section().unwrap();
     assert_eq!(settings.blobs.quota, Some(1_500_000_000));
     assert_eq!(cdn.disk, Some(4096));
     assert_eq!(cdn.memory, Some(8 << 30));
