@@ -216,7 +216,8 @@ async fn block_at(mempool: &Mempool<Tokens>, height: u64) -> Result<Arc<Block>, 
     read_blocks(mempool, height - 1, height).await?.pop().ok_or_else(missing)
 }
 
-/// Reads the final blocks with heights in `(after, to]`. Block `to` must be final.
+/// Reads the final blocks with heights in `(after, to]`. Block `to` must be final. Fails if one of
+/// them can't be read, so that no list has a gap.
 async fn read_blocks(
     mempool: &Mempool<Tokens>,
     after: u64,
@@ -226,15 +227,18 @@ async fn read_blocks(
         let mut found = Vec::new();
         let mut blocks = mempool.group().subscribe(after);
         while found.last().map_or(after, |block: &Arc<Block>| block.header().height) < to {
-            match blocks.next().await {
-                Some(block) => found.push(block),
-                None => break,
-            }
+            let Some(block) = blocks.next().await else { return Ok(None) };
+            found.push(block);
         }
         found.retain(|block| block.header().height <= to);
-        Ok(found)
+        Ok(Some(found))
     };
-    with_deadline(None, reading).await
+    with_deadline(None, reading).await?.ok_or_else(|| {
+        Problem::busy(format!(
+            "failed to read the blocks {} to {to}: see this node's log, and ask another member",
+            after + 1
+        ))
+    })
 }
 
 /// The validator set and leader schedule of each epoch.
