@@ -66,7 +66,7 @@ contents_585bb69() {
         '[.status, .blockHash, .contractAddress, .gasUsed]' | list
     chain getBlockByNumber '"0x1", false' '[.hash, .stateRoot]' | list
     echo "== app"
-    aether app list -o json | jq -r '.[] | @json "\"name\":\(.name)"'
+    aether app list -o json | jq -r '.[] | select(.name == "hello") | @json "\"name\":\(.name)"'
     aether app show hello | grep -cF space:guests
     echo "== pipeline"; aether pipeline list -o json | jq -r '.[].name'
     echo "== backup"
