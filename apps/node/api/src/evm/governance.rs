@@ -69,6 +69,9 @@ pub struct ChainVote {
     /// Whether to take back the open vote for these decisions.
     #[serde(default)]
     pub withdraw: bool,
+    /// Has no effect. The commands of release 0.1.2 send it.
+    #[serde(default)]
+    pub force: bool,
     #[doc(hidden)]
     #[serde(skip)]
     pub _non_exhaustive: (),
@@ -77,7 +80,7 @@ pub struct ChainVote {
 impl ChainVote {
     /// Returns a vote for these decisions.
     pub const fn new(decisions: Vec<String>) -> Self {
-        Self { decisions, withdraw: false, _non_exhaustive: () }
+        Self { decisions, withdraw: false, force: false, _non_exhaustive: () }
     }
 }
 

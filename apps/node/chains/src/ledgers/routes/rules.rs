@@ -21,6 +21,9 @@ use crate::{
 pub(super) struct VoteQuery {
     /// How long to wait for the validators: 10 by default.
     deadline_seconds: Option<f64>,
+    /// Has no effect. The commands of release 0.1.2 send it.
+    #[expect(dead_code, reason = "an unknown parameter would be refused")]
+    force: Option<bool>,
 }
 
 /// Casts this node's vote for a version of the rules, on a ledger without a governor. The version
@@ -41,7 +44,7 @@ pub(super) struct VoteQuery {
 pub(super) async fn vote(
     State(api): State<Api>,
     Path((ledger, version)): Path<(String, u32)>,
-    Query(VoteQuery { deadline_seconds }): Query<VoteQuery>,
+    Query(VoteQuery { deadline_seconds, .. }): Query<VoteQuery>,
 ) -> Result<Json<LedgerRules>, Problem> {
     let joined = api.groups.get(&ledger).await.map_err(group_problem)?;
     let group = mempool_of(&joined)?.group();
