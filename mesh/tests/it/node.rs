@@ -283,7 +283,8 @@ async fn a_node_of_the_internet_listens_by_both_families_on_one_port() {
 #[tokio::test]
 async fn an_outdated_peer_is_refused_until_it_is_upgraded() {
     let node = builder("outdated").spawn().await.unwrap();
-    let (seeds, folder) = (node.addresses().await.unwrap(), tempfile::tempdir().unwrap());
+    let seeds = node.addresses().await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let peer = || builder("outdated").data(folder.path()).seeds(seeds.clone());
     let old =
         peer().configure(|config| config.agent = "aether/0.1.1".into()).spawn().await.unwrap();

@@ -28,7 +28,9 @@ impl Network {
         let now = self.clock.now();
         self.outdated.retain(|_, at| now < *at + REPORT_TIME);
         let has_room = self.outdated.len() < MAX_OUTDATED || self.outdated.contains_key(&peer);
-        if has_room && self.outdated.insert(peer, now).is_none() {
+        // A stranger of a private mesh must not be able to raise a problem in this node's status.
+        let is_known = !self.gate.is_outsider(&peer) || self.gate.is_contact(&peer);
+        if is_known && has_room && self.outdated.insert(peer, now).is_none() {
             tracing::warn!(
                 %peer,
                 "refused a peer that runs a release before 0.1.2: upgrade all nodes to 0.1.2 \
