@@ -44,10 +44,10 @@ pub enum OpenError {
         row: &'static str,
     },
     /// A finalized block is missing or damaged in a segment of the vote log. The member keeps
-    /// running, but can't serve or prove that block.
+    /// running, and fetches the block again once a member that has it is linked.
     #[error(
-        "block {height} is missing or corrupt on this member: ask another member, or restore a \
-         backup"
+        "block {height} is missing or corrupt on this member: start a member that has it, or \
+         restore a backup"
     )]
     Block {
         /// The block's height.

@@ -205,7 +205,10 @@ pub async fn signed<A: Application>(
         return Err(Failure::new(StatusCode::NOT_FOUND, detail));
     }
     let block = timeout(DEADLINE, group.subscribe(height - 1).next()).await;
-    let block = block.map_err(|_| SubmitError::Expired)?.ok_or_else(|| unknown(text))?;
+    let block = block.map_err(|_| SubmitError::Expired)?.ok_or_else(|| {
+        let detail = format!("failed to read block {height}: ask another member");
+        Failure::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+    })?;
     let found = transactions(&block).find(|transaction| transaction.id(&group.id()) == id);
     Ok(found.ok_or_else(|| unknown(text))?.encode())
 }

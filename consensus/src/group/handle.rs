@@ -247,7 +247,7 @@ impl<S: StateMachine> Group<S> {
     /// command wrote instead.
     ///
     /// # Errors
-    /// The block can't be read, or the member stopped.
+    /// The block can't be read and no linked member has it, or the member stopped.
     pub async fn prove(&self, height: u64, index: u32) -> Result<Option<Proof>, SubmitError> {
         self.member.request(|reply| Request::Prove { height, index, reply }).await?
     }

@@ -80,8 +80,8 @@ pub struct Blocks<S: StateMachine> {
 }
 
 impl<S: StateMachine> Blocks<S> {
-    /// Waits for the next block. Returns `None` once the member has stopped. Cancel safe: the next
-    /// call resumes a dropped one, and no block is lost.
+    /// Waits for the next block. Returns `None` once the member has stopped, or if it has lost that
+    /// block and no linked member has it. Cancel safe: the next call resumes a dropped one.
     pub async fn next(&mut self) -> Option<Arc<Block>> {
         if self.ready.is_empty() {
             if self.pending.is_none() {

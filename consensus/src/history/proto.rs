@@ -4,13 +4,17 @@
 //! A sender can leave out certificates, since a block may be final through a descendant. The
 //! receiver then has the blocks, but can't prove their items.
 
+mod lost;
 mod message;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use aether_core::{Hash, PublicKey, Time};
 
-pub use self::message::{Message, Page, PageError};
+pub use self::{
+    lost::LostBlocks,
+    message::{Message, Page, PageError},
+};
 use crate::comparison::proto::{Activity, Report};
 
 /// The time that a peer has to answer.
@@ -39,12 +43,15 @@ pub struct Fetcher {
     open: Option<(PublicKey, BlockId, Time)>,
     /// The peers that have failed, with the end of their pause.
     paused: BTreeMap<PublicKey, Time>,
+    /// The peers that have lacked the block at a height, with the time to ask for it again.
+    lacking: BTreeMap<(PublicKey, u64), Time>,
 }
 
 impl Fetcher {
     /// Decides how to get a block, given the peers' latest reports.
     pub fn step(&mut self, now: Time, wanted: BlockId, peers: &[(PublicKey, Report)]) -> Step {
         self.paused.retain(|_, until| now < *until);
+        self.lacking.retain(|_, until| now < *until);
         if let Some((asked, _, deadline)) = self.open {
             let is_linked = peers.iter().any(|(key, _)| *key == asked);
             if is_linked && now < deadline {
@@ -56,7 +63,9 @@ impl Fetcher {
             }
         }
         let holder = |(key, report): &&(PublicKey, Report)| {
-            !self.paused.contains_key(key) && has_block(report, wanted.0)
+            !self.paused.contains_key(key)
+                && !self.lacking.contains_key(&(*key, wanted.0))
+                && has_block(report, wanted.0)
         };
         let Some((peer, _)) = peers.iter().find(holder) else { return Step::GiveUp };
         self.open = Some((*peer, wanted, now + TIMEOUT));
@@ -68,7 +77,12 @@ impl Fetcher {
         self.open.take_if(|(asked, ..)| asked == from).map(|(_, block, _)| block)
     }
 
-    /// Notes that a peer's answer was empty or wrong.
+    /// Notes that a peer has answered that it lacks the block at `height`.
+    pub fn on_lacking(&mut self, now: Time, peer: PublicKey, height: u64) {
+        self.lacking.insert((peer, height), now + PAUSE);
+    }
+
+    /// Notes that a peer's answer was wrong.
     pub fn on_failure(&mut self, now: Time, peer: PublicKey) {
         self.paused.insert(peer, now + PAUSE);
     }
@@ -148,6 +162,15 @@ mod tests {
         assert_eq!(fetcher.step(later, wanted, &peers), Step::GiveUp);
         assert_eq!(fetcher.step(later + PAUSE, wanted, &peers), Step::Ask(key(2)));
         assert_eq!(fetcher.step(later + PAUSE, wanted, &peers[3..]), Step::Ask(key(3)));
+    }
+
+    #[test]
+    fn a_peer_that_lacks_one_block_is_still_asked_for_others() {
+        let peers = [(key(0), member(0, 90, true))];
+        let mut fetcher = Fetcher::default();
+        fetcher.on_lacking(Time::ZERO, key(0), 50);
+        assert_eq!(fetcher.step(Time::ZERO, (50, ZERO), &peers), Step::GiveUp);
+        assert_eq!(fetcher.step(Time::ZERO, (49, ZERO), &peers), Step::Ask(key(0)));
     }
 
     #[test]

@@ -32,8 +32,12 @@
 
 mod checks;
 mod history;
+mod lost;
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 use aether_core::{
     Hash,
@@ -149,6 +153,8 @@ pub(crate) struct Chain {
     unwritten: VecDeque<(StoredBlock, StateRoot)>,
     /// The height up to which applied blocks have been added to a commit.
     committed: u64,
+    /// The height of a lost block that a read has met, or 0.
+    unreadable: AtomicU64,
 }
 
 /// Returns the store key of one of a group's rows.
@@ -205,6 +211,7 @@ impl Chain {
             unapplied: Vec::new(),
             unwritten: VecDeque::new(),
             committed: 0,
+            unreadable: AtomicU64::new(0),
         };
         let mark = row(&group, RESTORING, &[]);
         if chain.has_missed_an_election()? {
@@ -394,7 +401,7 @@ impl Chain {
 
     /// Reads the blocks above a height, one at a time.
     pub(crate) fn read(&self, after: u64) -> impl Iterator<Item = Result<Arc<Block>, OpenError>> {
-        self.above(after).map(|item| item?.block(&self.group, &self.segments))
+        self.above(after).map(|item| self.block_of(&item?))
     }
 
     /// Reads the headers of up to `most` blocks above a height.
@@ -423,7 +430,7 @@ impl Chain {
         let Some(first) = self.above(height.saturating_sub(1)).next().transpose()? else {
             return Ok(None);
         };
-        let block = first.block(&self.group, &self.segments)?;
+        let block = self.block_of(&first)?;
         let at = usize::try_from(index).unwrap_or(usize::MAX);
         let item = block.items().nth(at).map(<[u8]>::to_vec);
         let (Some(inclusion), Some(item)) = (block.inclusion(index), item) else {
@@ -481,7 +488,7 @@ impl Chain {
         let (mut blocks, mut bytes, mut whole) = (Vec::new(), 0, None);
         for item in self.above(after) {
             let stored = item?;
-            let block = stored.block(&self.group, &self.segments)?;
+            let block = self.block_of(&stored)?;
             bytes += block.len() + 4;
             if bytes > MAX_MESSAGE / 2 || blocks.len() == MAX_CHUNK {
                 break;

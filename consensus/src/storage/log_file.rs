@@ -25,7 +25,7 @@ use crate::{
 const _: () = assert!(1 + Header::MAX_LEN + MAX_PAYLOAD <= MAX_RECORD);
 
 /// The number of records at which the file is replaced.
-const MAX_RECORDS: usize = 8192;
+pub(super) const MAX_RECORDS: usize = 8192;
 /// The size at which a file that is not a segment is replaced.
 const MAX_BYTES: usize = 4 << 20;
 /// The size at which a segment is rotated. The newest segment is read in full when the group is

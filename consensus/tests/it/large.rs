@@ -1,5 +1,7 @@
 //! Commands and rows of several MiB under Simplex.
 
+use std::path::Path;
+
 use aether_consensus::{
     Context, Genesis, Group, Options, State, StateMachine, SubmitError, View,
     proto::parts::MAX_LARGE_COMMAND,
@@ -165,6 +167,75 @@ async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
     let lost = group.prove(applied.height, applied.index).await.unwrap_err();
     assert!(lost.to_string().contains("is missing or corrupt on this member"), "{lost}");
     assert_eq!(submit(&group, "row", 1).await.unwrap(), applied.reply + 1);
+}
+
+/// Reads the blocks up to `last`, or those before the first that is lost.
+async fn read_blocks(group: &Group<Texts>, last: u64) -> u64 {
+    let mut blocks = group.subscribe(0);
+    let mut count = 0;
+    while count < last && soon("a block", blocks.next()).await.is_some() {
+        count += 1;
+    }
+    count
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_blocks_are_fetched_from_a_peer_and_stored_again() {
+    let mut mesh = Mesh::new("lost-blocks", 2).await;
+    let genesis = mesh.genesis(2);
+    let mut group = open(&mesh, 0, &genesis).await;
+    let peer = open(&mesh, 1, &genesis).await;
+    let command = text("row", 60_000);
+    let burst = async |group: &Group<Texts>| {
+        let all = futures::future::try_join_all((0..16).map(|_| group.submit(&command)));
+        soon("commands", all).await.unwrap().pop().unwrap()
+    };
+    let damages: [fn(&Path); 3] = [
+        |segment| {
+            let mut bytes = std::fs::read(segment).unwrap();
+            let len = bytes.len();
+            bytes[len / 2..].iter_mut().step_by(10_000).for_each(|byte| *byte ^= 1);
+            // The vote log is the same file, and stays whole.
+            std::fs::remove_file(segment).unwrap();
+            std::fs::write(segment, bytes).unwrap();
+        },
+        |segment| {
+            std::fs::remove_file(segment).unwrap();
+            std::fs::write(segment, b"cut short").unwrap();
+        },
+        |segment| std::fs::remove_file(segment).unwrap(),
+    ];
+    let mut height = 0;
+    for damage in damages {
+        let before = mesh.segments(0, &genesis);
+        while mesh.segments(0, &genesis) == before {
+            burst(&group).await;
+        }
+        burst(&group).await;
+        let applied = burst(&group).await;
+        height = applied.height;
+        group.shutdown().await;
+        for entry in std::fs::read_dir(mesh.node(0).store().path().join("logs")).unwrap() {
+            let segments = std::fs::read_dir(entry.unwrap().path()).into_iter().flatten();
+            segments.for_each(|segment| damage(&segment.unwrap().path()));
+        }
+        group = open(&mesh, 0, &genesis).await;
+        let is_linked = async {
+            while group.reports().await.unwrap().len() < 2 {
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        };
+        soon("the peer's report", is_linked).await;
+        let proof = soon("a proof", group.prove(applied.height, applied.index)).await;
+        assert!(proof.unwrap().is_some());
+        assert_eq!(read_blocks(&group, height).await, height);
+    }
+    peer.shutdown().await;
+    group.shutdown().await;
+    mesh.stop(0).await;
+    mesh.start(0).await;
+    let alone = open(&mesh, 0, &genesis).await;
+    assert_eq!(read_blocks(&alone, height).await, height);
 }
 
 #[tokio::test(flavor = "multi_thread")]

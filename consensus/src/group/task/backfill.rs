@@ -1,12 +1,15 @@
 //! The [old blocks](crate::proto::history) that this member serves, and those that it fetches. An
-//! archive stores them. Any other member fetches only for a caller, and keeps none.
+//! archive stores them. Any other member fetches only for a caller, and keeps none. Every member
+//! fetches and stores the blocks again that it has lost to a damaged file.
+
+use std::ops::RangeInclusive;
 
 use aether_store::Durability;
 
 use super::{Driver, chain_writer::OnCommit, readers::BlocksReply};
 use crate::{
     group::links,
-    history::proto::{BlockId, Fetcher, History, Message, Page, Step},
+    history::proto::{BlockId, Fetcher, History, LostBlocks, Message, Page, Step},
     simplex::proto::replica::{Peer, Tip, To},
 };
 
@@ -28,6 +31,7 @@ pub(crate) struct OldBlocks {
 pub(super) struct Backfill {
     fetcher: Fetcher,
     waiting: Vec<OldBlocks>,
+    lost: LostBlocks,
     /// Whether a page is on its way to disk.
     is_writing: bool,
 }
@@ -52,30 +56,63 @@ impl Driver {
     pub(super) fn fetch_history(&mut self) {
         let base = self.chain.base();
         for request in std::mem::take(&mut self.backfill.waiting) {
-            if request.height > base.0 {
-                answer(request.reply, &self.read_page(request.height));
+            let page = (request.height > base.0).then(|| self.read_page(request.height));
+            // An empty page with a header is that of a lost block.
+            if let Some(page) = page.filter(|page| !page.blocks.is_empty() || page.below.is_none())
+            {
+                answer(request.reply, &page);
             } else if !request.reply.is_closed() {
                 self.backfill.waiting.push(request);
             }
         }
+        self.note_lost_blocks();
         if self.backfill.is_writing || self.is_behind() {
             return;
         }
-        let of_caller = self.backfill.waiting.first().map(|request| request.start(base));
-        let Some(wanted) = self.wants_to_store().then_some(base).or(of_caller) else { return };
-        let peers = if self.member.halt().is_none() { self.peers_reports() } else { Vec::new() };
-        match self.backfill.fetcher.step(self.clock.now(), wanted, &peers) {
-            Step::Ask(key) => {
-                if let Some(peer) = self.peers.linked_number(&key) {
-                    self.send_history(peer, &Message::Ask(wanted.0));
-                }
-            }
-            Step::Wait => {}
-            Step::GiveUp => {
-                let waiting = self.backfill.waiting.drain(..);
-                waiting.for_each(|request| answer(request.reply, &Page::default()));
-            }
+        let lost = self.backfill.lost.wanted();
+        if lost.is_some_and(|lost| self.fetch(lost)) {
+            return;
         }
+        if let Some((height, _)) = lost {
+            self.backfill.lost.postpone(height);
+        }
+        self.readers.fail_stalled();
+        let of_caller = self.backfill.waiting.iter().find(|request| request.height <= base.0);
+        let of_caller = of_caller.map(|request| request.start(base));
+        let wanted = self.wants_to_store().then_some(base).or(of_caller);
+        if !wanted.is_some_and(|wanted| self.fetch(wanted)) {
+            let waiting = self.backfill.waiting.drain(..);
+            waiting.for_each(|request| answer(request.reply, &Page::default()));
+        }
+    }
+
+    /// After a read has met a lost block, looks for all others in the same file.
+    fn note_lost_blocks(&mut self) {
+        if let Some(height) = self.chain.take_unreadable() {
+            if !self.backfill.lost.contains(height) {
+                let lost = self.chain.lost_beside(height).unwrap_or_default();
+                tracing::warn!(
+                    height,
+                    count = lost.len(),
+                    "blocks are missing or corrupt on disk: fetching them from other members"
+                );
+                self.backfill.lost.extend(lost);
+            }
+            self.backfill.lost.prefer(height);
+        }
+        self.backfill.lost.remove(0..=self.chain.base_height());
+    }
+
+    /// Asks a peer for a page, unless a request is open. Returns `false` if no peer has the block.
+    fn fetch(&mut self, wanted: BlockId) -> bool {
+        let peers = if self.member.halt().is_none() { self.peers_reports() } else { Vec::new() };
+        let step = self.backfill.fetcher.step(self.clock.now(), wanted, &peers);
+        if let Step::Ask(key) = step
+            && let Some(peer) = self.peers.linked_number(&key)
+        {
+            self.send_history(peer, &Message::Ask(wanted.0));
+        }
+        step != Step::GiveUp
     }
 
     /// Whether this is an archive that lacks old blocks, and is ready for them. Until a later block
@@ -116,12 +153,15 @@ impl Driver {
         let Some(asked) = self.backfill.fetcher.on_answer(&key) else { return };
         let handovers = self.chain.handovers(0).ok().filter(|_| !page.blocks.is_empty());
         let Some(handovers) = handovers else {
-            return self.backfill.fetcher.on_failure(self.clock.now(), key);
+            return self.backfill.fetcher.on_lacking(self.clock.now(), key, asked.0);
         };
         let first = &self.genesis.validators;
         if let Err(error) = page.verify(&self.config.group, asked, first, &handovers) {
             self.backfill.fetcher.on_failure(self.clock.now(), key);
             return self.penalize(from, &error.to_string());
+        }
+        if self.backfill.lost.contains(asked.0) {
+            return self.restore(asked.0, &page);
         }
         let base = self.chain.base();
         if asked == base && self.wants_to_store() {
@@ -137,6 +177,28 @@ impl Driver {
         for request in self.backfill.waiting.extract_if(.., is_served) {
             answer(request.reply, &page);
         }
+    }
+
+    /// Stores the lost blocks of a verified page that begins at `top`.
+    fn restore(&mut self, top: u64, page: &Page) {
+        let heights = page.below.map_or(1, |below| below.height + 1)..=top;
+        match self.chain.restore(page, |height| self.backfill.lost.contains(height)) {
+            Ok(batch) => {
+                self.backfill.is_writing = true;
+                self.writer.commit(batch, Durability::Synced, OnCommit::Restored(heights));
+            }
+            Err(error) => {
+                tracing::error!(%error, "failed to restore lost blocks");
+                self.backfill.lost.remove(heights);
+            }
+        }
+    }
+
+    pub(super) fn on_restored(&mut self, heights: RangeInclusive<u64>) {
+        self.backfill.is_writing = false;
+        self.backfill.lost.remove(heights);
+        self.readers.retry_stalled(&self.chain);
+        self.fetch_history();
     }
 
     pub(super) fn on_backfilled(&mut self, top: u64, base: Tip) {

@@ -4,7 +4,11 @@
 //! then they can be recovered from the [vote log](super::vote_log). Consecutive blocks often change
 //! the same rows, which are thus written only once.
 
-use std::{collections::VecDeque, ops::Range, time::Duration};
+use std::{
+    collections::VecDeque,
+    ops::{Range, RangeInclusive},
+    time::Duration,
+};
 
 use aether_store::{Batch, CommitError, Durability, FlushRequest, Store, Ticket};
 use rand::RngExt as _;
@@ -32,6 +36,8 @@ pub(super) enum OnCommit {
     Flushed(FlushRequest),
     /// The blocks from height `top` down to the one after `base` are written.
     Backfilled { top: u64, base: Tip },
+    /// The lost blocks at these heights are stored again.
+    Restored(RangeInclusive<u64>),
     /// A note about this member is synced.
     Noted,
 }

@@ -145,6 +145,7 @@ impl Driver {
                 }
             }
             Ok(OnCommit::Backfilled { top, base }) => self.on_backfilled(top, base),
+            Ok(OnCommit::Restored(heights)) => self.on_restored(heights),
             Ok(OnCommit::Noted) => {}
             Ok(OnCommit::Flushed(request)) => drop(request),
             Err(error) => self.on_disk_error(&error),

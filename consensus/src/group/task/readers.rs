@@ -1,13 +1,13 @@
-//! Requests that wait for a later block: subscriptions, readers and row proofs.
+//! Requests that wait for a later block or a lost one: subscriptions, readers and proofs.
 
 use std::sync::Arc;
 
-use aether_light::{Finality, RowProof};
+use aether_light::{Finality, Proof, RowProof};
 use aether_store::Store;
 use tokio::sync::oneshot;
 
 use crate::{
-    error::SubmitError,
+    error::{OpenError, SubmitError},
     execution::{executor::Execution, reader::Reader},
     light::proto::TreeError,
     simplex::proto::block::Block,
@@ -21,11 +21,20 @@ const MAX_REPLY: (usize, usize) = (256, 2 << 20);
 /// The reply channel of a row proof request.
 pub(crate) type RowReply = oneshot::Sender<Result<RowProof, SubmitError>>;
 
+/// The reply channel of an item proof request.
+pub(crate) type ItemReply = oneshot::Sender<Result<Option<Proof>, SubmitError>>;
+
 /// The reply channel of a request for blocks. Dropping it ends the subscription.
 pub(crate) type BlocksReply = oneshot::Sender<Vec<Arc<Block>>>;
 
 /// The reply channel of a request for a reader.
 pub(crate) type ReaderReply = oneshot::Sender<Result<Reader, SubmitError>>;
+
+/// A request that has met a lost block.
+enum Stalled {
+    Blocks { after: u64, reply: BlocksReply },
+    Item { height: u64, index: u32, reply: ItemReply },
+}
 
 #[derive(Default)]
 pub(super) struct Readers {
@@ -35,6 +44,8 @@ pub(super) struct Readers {
     proofs: Vec<(u64, Vec<u8>, RowReply)>,
     /// Pending requests for a reader, each with the minimum height of its state.
     states: Vec<(u64, ReaderReply)>,
+    /// Requests that wait while a lost block is fetched, each with the error of its read.
+    stalled: Vec<(Stalled, OpenError)>,
 }
 
 impl Readers {
@@ -42,6 +53,41 @@ impl Readers {
     pub(super) fn want_blocks(&mut self, after: u64, reply: BlocksReply, chain: &Chain) {
         self.blocks.push((after, reply));
         self.serve_blocks(chain);
+    }
+
+    /// Replies with the proof of an item in a block.
+    pub(super) fn want_item(&mut self, height: u64, index: u32, reply: ItemReply, chain: &Chain) {
+        match chain.prove(height, index) {
+            Ok(proof) => drop(reply.send(Ok(proof))),
+            Err(error) => self.stalled.push((Stalled::Item { height, index, reply }, error)),
+        }
+    }
+
+    /// Whether a request waits for a lost block.
+    pub(super) const fn is_stalled(&self) -> bool {
+        !self.stalled.is_empty()
+    }
+
+    /// Repeats the requests that wait for a lost block.
+    pub(super) fn retry_stalled(&mut self, chain: &Chain) {
+        for (request, _) in std::mem::take(&mut self.stalled) {
+            match request {
+                Stalled::Blocks { after, reply } => self.want_blocks(after, reply, chain),
+                Stalled::Item { height, index, reply } => {
+                    self.want_item(height, index, reply, chain);
+                }
+            }
+        }
+    }
+
+    /// Fails the requests that wait for a lost block. That ends a subscription.
+    pub(super) fn fail_stalled(&mut self) {
+        for (request, error) in self.stalled.drain(..) {
+            tracing::error!(%error, "failed to read finalized blocks");
+            if let Stalled::Item { reply, .. } = request {
+                let _ = reply.send(Err(SubmitError::Read { reason: error.to_string() }));
+            }
+        }
     }
 
     /// Replies with the proof of a row, once a final block commits to the current state.
@@ -111,17 +157,19 @@ impl Readers {
                 // The blocks are still being written.
                 Ok(blocks) if blocks.is_empty() => self.blocks.push((after, reply)),
                 Ok(blocks) => drop(reply.send(blocks)),
-                // A read error ends the subscription.
-                Err(error) => tracing::error!(%error, "failed to read finalized blocks"),
+                Err(error) => self.stalled.push((Stalled::Blocks { after, reply }, error)),
             }
         }
     }
 }
 
-/// Takes as many blocks as fit in one reply.
+/// Takes as many blocks as fit in one reply. Fails only if the first can't be read.
 fn one_reply<E>(blocks: impl Iterator<Item = Result<Arc<Block>, E>>) -> Result<Vec<Arc<Block>>, E> {
     let (mut reply, mut bytes) = (Vec::new(), 0);
     for block in blocks.take(MAX_REPLY.0) {
+        if block.is_err() && !reply.is_empty() {
+            break;
+        }
         let block = block?;
         bytes += block.len();
         reply.push(block);

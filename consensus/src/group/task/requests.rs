@@ -1,7 +1,7 @@
 //! Requests from group handles to the driver.
 
 use aether_core::PublicKey;
-use aether_light::{Checkpoint, Finality, Handover, Header, Proof};
+use aether_light::{Checkpoint, Finality, Handover, Header};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -9,7 +9,7 @@ use super::{
     backfill::OldBlocks,
     barriers::BarrierReply,
     commands::Parts,
-    readers::{BlocksReply, ReaderReply, RowReply},
+    readers::{BlocksReply, ItemReply, ReaderReply, RowReply},
     standing::AdmitReply,
 };
 use crate::{
@@ -40,7 +40,7 @@ pub(crate) enum Request {
     OldBlocks(OldBlocks),
     LocalRows(LocalFn),
     Commands { subscriber: Subscriber, reply: oneshot::Sender<Result<u64, SubmitError>> },
-    Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
+    Prove { height: u64, index: u32, reply: ItemReply },
     ProveRow { key: Vec<u8>, reply: RowReply },
     Headers { after: u64, reply: oneshot::Sender<Result<Vec<Header>, SubmitError>> },
     Finality { height: u64, reply: oneshot::Sender<Result<Option<Finality>, SubmitError>> },
@@ -107,6 +107,9 @@ impl Driver {
                 request => self.on_request(request, expires),
             }
         }
+        if self.readers.is_stalled() {
+            self.fetch_history();
+        }
         self.offer_commands();
         None
     }
@@ -142,10 +145,10 @@ impl Driver {
                     let _ = reply.send(Ok(self.execution.state().0));
                 }
             },
-            Request::Prove { height, index, reply } => {
-                let proof = self.chain.prove(height, index).map_err(unreadable);
-                let _ = reply.send(self.member.check_state().and(proof));
-            }
+            Request::Prove { height, index, reply } => match self.member.check_state() {
+                Err(error) => drop(reply.send(Err(error))),
+                Ok(()) => self.readers.want_item(height, index, reply, &self.chain),
+            },
             Request::ProveRow { key, reply } => {
                 if let Err(error) = self.member.check_state() {
                     let _ = reply.send(Err(error));

@@ -165,7 +165,7 @@ impl Chain {
         ))
     }
 
-    fn row_at(&self, height: u64) -> Result<BlockRow, OpenError> {
+    pub(super) fn row_at(&self, height: u64) -> Result<BlockRow, OpenError> {
         let value = self.blocks.get(&row(&self.group, BLOCKS, &height.to_be_bytes()))?;
         BlockRow::decode(value.ok_or(OpenError::Row { row: "block" })?)
     }

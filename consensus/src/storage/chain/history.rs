@@ -24,7 +24,8 @@ impl Chain {
         (self.base.height, self.base.hash)
     }
 
-    /// Reads a page of blocks from a height down. It is empty if this member lacks that block.
+    /// Reads a page of blocks from a height down. It is empty if this member lacks that block, and
+    /// ends above a lost one.
     pub(crate) fn page(&self, top: u64) -> Result<Page, OpenError> {
         let mut page = Page::default();
         if top > self.height() {
@@ -34,7 +35,10 @@ impl Chain {
             let stored = self.above(height - 1).next().transpose()?;
             let stored = stored.filter(|stored| stored.height() == height);
             let stored = stored.ok_or(OpenError::Row { row: "block" })?;
-            let block = stored.block(&self.group, &self.segments)?;
+            let Ok(block) = self.block_of(&stored) else {
+                page.below = Some(stored.head.header);
+                break;
+            };
             page.blocks.push((block, stored.head.finalization));
             if page.is_full() || height == self.base.height + 1 {
                 page.below = self.header_at(height - 1)?;

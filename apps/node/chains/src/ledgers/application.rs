@@ -181,7 +181,9 @@ impl LedgerMember {
         let mut blocks = self.group().subscribe(height);
         let mut ballots = Vec::new();
         while height < status.height {
-            let Some(block) = blocks.next().await else { break };
+            let block = blocks.next().await.ok_or_else(|| SubmitError::Read {
+                reason: format!("failed to read block {} for its ballots", height + 1),
+            })?;
             height = block.header().height;
             if block.header().epoch == epoch {
                 let told =
