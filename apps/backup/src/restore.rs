@@ -89,7 +89,7 @@ fn build(input: impl Read, new: &Path, how: Restored) -> anyhow::Result<Summary>
     })?;
     ensure!(new.join(KEY).is_file(), "the backup has no {KEY}");
     mark_restored(&store, how).map_err(|error| anyhow!(error))?;
-    store.commit(Batch::new(), Durability::Synced).wait()?;
+    store.flush()?;
     drop(store);
     sync_folders(new)?;
     Ok(summary)

@@ -57,13 +57,7 @@ impl Store {
             true => Ok(()),
             false => Err(EraseError::InUse { keyspace: keyspace.name().to_owned() }),
         };
-        self.check_room(1)?;
-        // Most is flushed while commits go on.
-        self.commit(Batch::new(), Durability::Synced).wait()?;
-        compaction::flush_all(shared)?;
-        let mut batch = Batch { blanks_journals: true, ..Batch::new() };
-        batch.remove(first, ANCHOR);
-        self.commit(batch, Durability::Synced).wait()?;
+        self.empty_journals(first)?;
         for keyspace in keyspaces {
             while shared.views.oldest_end(&keyspace.engine) < end {
                 wait_for(keyspace)?;
@@ -77,6 +71,30 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// Syncs all rows into tables, and empties the journals. Blocks.
+    ///
+    /// Call this after filling a store in several commits that are only consistent together. The
+    /// repair of a damaged journal keeps the commits before the damage, as if they were a state.
+    ///
+    /// # Errors
+    /// The store accepts no commits, or the tables can't be written.
+    pub fn flush(&self) -> Result<(), EraseError> {
+        match self.keyspaces().iter().find_map(|name| self.keyspace(name).ok()) {
+            Some(first) => self.empty_journals(&first),
+            None => Ok(self.commit(Batch::new(), Durability::Synced).wait()?),
+        }
+    }
+
+    fn empty_journals(&self, anchored: &Keyspace) -> Result<(), EraseError> {
+        self.check_room(1)?;
+        // Most is flushed while commits go on.
+        self.commit(Batch::new(), Durability::Synced).wait()?;
+        compaction::flush_all(&self.inner.shared)?;
+        let mut batch = Batch { blanks_journals: true, ..Batch::new() };
+        batch.remove(anchored, ANCHOR);
+        Ok(self.commit(batch, Durability::Synced).wait()?)
     }
 
     /// Deletes the tables that nobody reads. Returns whether all `files` are gone or current.

@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    io::Read as _,
     path::Path,
     process::{Command, Output, Stdio},
     sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
@@ -41,6 +42,29 @@ fn restored(node: Node) -> TempDir {
 fn revision(node: &Node) -> u64 {
     let status: Value = serde_json::from_str(&ok(node, "kv status -o json")).expect("it is JSON");
     status["revision"].as_u64().expect("a store has a revision")
+}
+
+/// A repair keeps the commits before the damage in a journal, and a part of a copy is no state.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_and_a_repair_leave_no_rows_in_the_journal() {
+    let is_in_journal = |home: &Path| {
+        let journal = File::open(data(home).join("store/engine/0.jnl")).unwrap();
+        let mut bytes = Vec::new();
+        journal.take(1 << 20).read_to_end(&mut bytes).unwrap();
+        bytes.windows(7).any(|part| part == b"lantern")
+    };
+    let node = Node::start("backup-journal", &[]).await;
+    for line in ["space create notes", "map put notes things lantern 1", "backup create saved"] {
+        ok(&node, line);
+    }
+    assert!(is_in_journal(node.home.path()));
+    let home = restored(node);
+    assert!(!is_in_journal(home.path()));
+    let repaired = output(aether(home.path()).arg("repair"));
+    assert!(repaired.status.success(), "{}", stderr(&repaired));
+    assert!(!is_in_journal(home.path()));
+    let node = Node::start_in(home, "backup-journal", &[]).await;
+    assert_eq!(ok(&node, "map get notes things lantern"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -250,6 +250,7 @@ fn rebuild(
         raft,
     };
     let losses = rebuilt.losses(inventory.as_deref().unwrap_or_default());
+    store.flush().with_context(failed)?;
     Ok(Report {
         damaged: None,
         engine,
