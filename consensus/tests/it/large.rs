@@ -220,12 +220,11 @@ async fn lost_blocks_are_fetched_from_a_peer_and_stored_again() {
             segments.for_each(|segment| damage(&segment.unwrap().path()));
         }
         group = open(&mesh, 0, &genesis).await;
-        let is_linked = async {
-            while group.reports().await.unwrap().len() < 2 {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        soon("the peer's report", is_linked).await;
+        aether_wait::until("the peer to report the same height", || async {
+            let reports = group.reports().await.unwrap();
+            matches!(&reports[..], [(_, own), (_, theirs)] if theirs.height >= own.height)
+        })
+        .await;
         let proof = soon("a proof", group.prove(applied.height, applied.index)).await;
         assert!(proof.unwrap().is_some());
         assert_eq!(read_blocks(&group, height).await, height);
