@@ -44,7 +44,7 @@ export interface Options {
 /** A node, as one app may use it. The same name always gives the same map, presence or ledger. */
 export interface Client extends Spaces, Login {
   readonly online: Live<boolean>;
-  /** Who uses this page. An anonymous visitor is nobody, and older nodes don't say. */
+  /** Who uses this page. An anonymous visitor is nobody. */
   readonly user: Live<User | undefined>;
   readonly update: Update;
   /** The number of writes to maps and files that the node has not synced yet. */

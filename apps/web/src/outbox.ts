@@ -36,7 +36,7 @@ export interface Write extends Place {
   sent?: { instance: string; position: number; replaces?: string };
 }
 
-/** The answer to a batch for a map. An older node's is empty. */
+/** The answer to a batch for a map. */
 export type Receipted = { receipt: string } | undefined;
 
 export type News = [kind: "added" | "acknowledged" | "dropped" | "set aside", writes: Write[]];
@@ -167,7 +167,7 @@ async function setAsideGone(
 
 /** Whether a space is deleted, or neither granted nor asked for. A closed one answers 409. */
 async function isGone(context: ClientContext, space: string): Promise<boolean> {
-  // An older node lists no spaces, and a page can't list its lost writes there.
+  // Without the session's spaces, a page can't list its lost writes.
   const { spaces } = context.session();
   if (!spaces || spaces[space]) return false;
   const isAsking = () => context.missing().some((want) => want.startsWith("space"));

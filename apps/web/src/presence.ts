@@ -6,7 +6,7 @@ import { localId, path } from "./util.js";
 export interface Present<T> {
   id: string;
   peer: string;
-  /** Who uses that page, as its node says. Older nodes don't say. */
+  /** Who uses that page, as its node says. */
   user?: User;
   value: T;
 }

@@ -12,7 +12,7 @@ import { openPresence, type Presence } from "./presence.js";
 import type { ClientContext } from "./session.js";
 import { NodeError } from "./types.js";
 import type { Access, Context, Grant, Role, Session, User } from "./types.js";
-import { eraseSpace, isFromOlderNode } from "./users.js";
+import { eraseSpace } from "./users.js";
 import { openOnce, path, toJson, wellFormed, within } from "./util.js";
 import { checkSignedUp, findGrant } from "./wants.js";
 
@@ -23,7 +23,6 @@ const REQUEST_MS = 90_000;
 export interface SpaceStatus {
   id: string;
   name: string;
-  /** Older nodes don't say. */
   access?: Access;
   role: Role | null;
   mayWrite: boolean;
@@ -211,9 +210,6 @@ function openSpace(context: ClientContext, grant: Grant, stores: Stores): Space 
 async function manage<T>(context: ClientContext, method: string, route: string, body?: object) {
   const { at, session } = context;
   if (method !== "GET") checkSignedUp(session());
-  if (isFromOlderNode(session())) {
-    throw new NodeError(404, "this node can't manage spaces for an app: upgrade it");
-  }
   const init = {
     method,
     headers: { ...at.headers, "content-type": "application/json" },

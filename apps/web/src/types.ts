@@ -53,7 +53,7 @@ export interface Session {
   consent: string | null;
   /** The wallet's origin, if this page can reach it. */
   wallet: string | null;
-  /** Who uses this page. Older nodes send neither this nor the fields below. */
+  /** Who uses this page. A stored session may lack this and the fields below. */
   user?: User;
   /** The granted spaces, by their ids. */
   spaces?: Record<string, SessionSpace>;

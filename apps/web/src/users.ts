@@ -33,10 +33,7 @@ interface Row {
   author?: string;
 }
 
-/** Whether the node is of a release that knows no users. */
-export const isFromOlderNode = ({ user, visitor }: Session) => !user && !visitor;
-
-/** Returns who writes in a session, unless the node is too old to say. */
+/** Returns who writes in a session, unless it is a stored one that names nobody. */
 export function authorOf(session?: Session): string | undefined {
   if (!session?.user) return session?.visitor ? ANONYMOUS : undefined;
   return session.user.is_guest ? session.user.id : HOST;

@@ -2,7 +2,6 @@
 
 import type { Notice } from "./page/notice.js";
 import { NodeError, type Grant, type Kind, type Session } from "./types.js";
-import { isFromOlderNode } from "./users.js";
 
 const NAMED = ["space", "topic", "service", "ledger", "chain", "pipeline", "origin"];
 const UNNAMED = ["blobs", "spaces", "invites"];
@@ -56,8 +55,6 @@ export function originsOf({ grants }: Session): string {
 export function missingIn(session: Session, wants: Record<string, boolean>): string[] {
   if (session.visitor) return [];
   const settled = session.grants.map(({ kind, name }) => text(kind, name));
-  // An older node can't grant these, so the app starts without them.
-  if (isFromOlderNode(session)) settled.push("spaces", "invites");
   return Object.keys(wants).filter((want) => !settled.includes(want));
 }
 

@@ -1,5 +1,4 @@
-// What the released package has stored, and nodes of that release. These tests also pass with such
-// a node in AETHER_BUILT.
+// What the released package has stored.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -14,7 +13,7 @@ import WebSocket from "ws";
 import { flushDocument } from "../dist/documents.js";
 import { memoryStorage } from "../dist/index.js";
 import { watchEditors } from "./documents-editors.mjs";
-import { OlderNode, openNotes, startSpace, startWire } from "./documents-support.mjs";
+import { openNotes, startSpace } from "./documents-support.mjs";
 import { eventually, folder, omit, root } from "./support.mjs";
 
 const RELEASE = "585bb696";
@@ -70,27 +69,3 @@ for (const lease of ["lasts", "has ended"]) {
     },
   );
 }
-
-test("at an older node, a tab may type on changes that another is rewriting", async (t) => {
-  const node = await startSpace(t);
-  const wires = [await startWire(t, node.port), await startWire(t, node.port)];
-  const storage = memoryStorage();
-  const options = { storage, WebSocket: OlderNode, added: { tags: [] } };
-  const online = await openNotes(t, wires[0], options);
-  wires[1].set("down");
-  const offline = await openNotes(t, wires[1], options);
-  const editors = [online, offline].map(({ notes }) => watchEditors(notes));
-  const { write } = storage;
-  storage.write = async (entries) => {
-    await write(entries);
-    if (!entries.some(([key]) => key.includes("/moves/"))) return;
-    storage.write = write;
-    offline.type("b");
-    offline.notes.change((doc) => doc.tags.push(1));
-  };
-  offline.type("a");
-  await node.untilText("ab");
-  await eventually(() => editors.forEach((shows) => shows("ab")));
-  const { notes } = await openNotes(t, node);
-  await eventually(() => assert.deepEqual(A.toJS(notes.doc()), { text: "ab", tags: [1] }));
-});

@@ -7,7 +7,6 @@ import { connect, createServer } from "node:net";
 
 import * as A from "@automerge/automerge";
 import { build } from "esbuild";
-import WebSocket from "ws";
 
 import { documentStatus, openDocument, openRepo } from "../dist/documents.js";
 import { client, eventually, folder, publish, startNode } from "./support.mjs";
@@ -52,15 +51,6 @@ export async function openNotes(t, node, { name = "notes", added, ...options } =
 }
 
 export const untilCurrent = (handle) => eventually(() => documentStatus(handle).get().isCurrent);
-
-/** A socket whose sessions look like those of a node without lasting lanes. */
-export class OlderNode extends WebSocket {
-  emit(name, data, ...rest) {
-    const { session } = name === "message" ? JSON.parse(data) : {};
-    const older = session && { session: { ...session, user: undefined, lanes: undefined } };
-    return super.emit(name, older ? JSON.stringify(older) : data, ...rest);
-  }
-}
 
 /** Starts a way to a port that counts bytes, and can be set "up", "down" or "silent". */
 export async function startWire(t, port) {

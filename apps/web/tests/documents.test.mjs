@@ -13,7 +13,7 @@ import WebSocket from "ws";
 
 import { documentStatus, flushDocument, openDocument, resetDocument } from "../dist/documents.js";
 import { memoryStorage } from "../dist/index.js";
-import { backUp, OlderNode, openNotes, startSpace } from "./documents-support.mjs";
+import { backUp, openNotes, startSpace } from "./documents-support.mjs";
 import { eventually, folder, publish } from "./support.mjs";
 
 test("pages and the API edit one text, at two nodes", async (t) => {
@@ -128,30 +128,6 @@ test("at one node", async (t) => {
     await node.untilText(before + "r".repeat(reloads));
     assert.equal(actors.size, 1);
     assert.ok((await storage.list("documents/")).length < 68);
-  });
-
-  await t.test("edits move on when an older node has given their lane away", async (t) => {
-    const node = await startSpace(t);
-    const old = await openNotes(t, node, { WebSocket: OlderNode });
-    const before = old.notes.doc().text;
-    old.repo.networkSubsystem.disconnect();
-    old.type("o");
-    const { context, grant } = old.space;
-    for (let holder = 1; holder < 128; holder++) {
-      await context.routes.call("POST", `/v1/spaces/${grant.id}/documents`, {
-        holder: `${holder}`,
-      });
-    }
-    const newer = await openNotes(t, node, { WebSocket: OlderNode });
-    newer.notes.change((doc) => A.splice(doc, ["text"], 0, 0, "n"));
-    assert.equal(A.getActorId(newer.notes.doc()), A.getActorId(old.notes.doc()));
-    await flushDocument(newer.notes);
-    const patched = { text: old.notes.doc().text };
-    old.notes.on("change", ({ patches }) => A.applyPatches(patched, patches));
-    old.repo.networkSubsystem.reconnect();
-    await flushDocument(old.notes);
-    assert.equal((await node.text()).length, before.length + 2);
-    assert.equal(patched.text, await node.text());
   });
 
   await t.test("a full storage is reported, and edits still reach the node", async () => {

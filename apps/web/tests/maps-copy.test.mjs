@@ -208,20 +208,6 @@ test("a reload fetches only the values and authors that have changed", async (t)
   assert.deepEqual((await visit(t, node, storage)).values, { a: 1, b: 2, c: 3, d: 4 });
 });
 
-test("an older node gives all of a map anew after each break", async (t) => {
-  const node = await startSpace(t);
-  const link = newLink({ isOlder: true });
-  const map = (await client(t, node.url("a"), { WebSocket: link.WebSocket })).space("s").map("m");
-  map.authors.subscribe(() => {});
-  await write(node, [["a", 1]]);
-  await untilKeys(map.authors, "a");
-  link.cut();
-  await write(node, [["a"], ["b", 1]]);
-  link.isCut = false;
-  await untilKeys(map.authors, "b");
-  assert.equal(link.pages().length, 2);
-});
-
 test("a revoked value leaves the copies, also of a page that has missed the rebuild", async (t) => {
   const owner = await startSpace(t, { access: "readable" });
   const writer = await startSpace(t, { seed: owner });

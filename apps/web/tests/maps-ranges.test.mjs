@@ -31,28 +31,26 @@ async function watched(view) {
   return view;
 }
 
-for (const isOlder of [false, true]) {
-  test(`ranges page through their keys at ${isOlder ? "an older" : "this"} node`, async (t) => {
-    const { open } = await setUp(t, "a b/1 b/2 b/3 b/4 c \uffee 👀");
-    const { map } = await open(newLink({ isOlder }));
-    for (const [span, ...pages] of [
-      [{}, "a b/1", "b/2 b/3", "b/4 c", "\uffee 👀"],
-      [{ prefix: "b/", reverse: true }, "b/4 b/3", "b/2 b/1"],
-      [{ after: "b/1", before: "c" }, "b/2 b/3", "b/4"],
-      [{ after: "b/3", before: "👀", reverse: true }, "\uffee c", "b/4"],
-      [{ prefix: "z" }, ""],
-    ]) {
-      const range = await watched(map.range({ ...span, limit: 2 }));
-      assert.equal(range, map.range({ limit: 2, ...span }), "React may ask on each render");
-      for (const at of pages.keys()) {
-        assert.equal(keysOf(range), pages.slice(0, at + 1).join(" "));
-        assert.equal(range.hasMore.get(), at + 1 < pages.length);
-        await range.more();
-      }
+test("ranges page through their keys", async (t) => {
+  const { open } = await setUp(t, "a b/1 b/2 b/3 b/4 c \uffee 👀");
+  const { map } = await open(newLink());
+  for (const [span, ...pages] of [
+    [{}, "a b/1", "b/2 b/3", "b/4 c", "\uffee 👀"],
+    [{ prefix: "b/", reverse: true }, "b/4 b/3", "b/2 b/1"],
+    [{ after: "b/1", before: "c" }, "b/2 b/3", "b/4"],
+    [{ after: "b/3", before: "👀", reverse: true }, "\uffee c", "b/4"],
+    [{ prefix: "z" }, ""],
+  ]) {
+    const range = await watched(map.range({ ...span, limit: 2 }));
+    assert.equal(range, map.range({ limit: 2, ...span }), "React may ask on each render");
+    for (const at of pages.keys()) {
+      assert.equal(keysOf(range), pages.slice(0, at + 1).join(" "));
+      assert.equal(range.hasMore.get(), at + 1 < pages.length);
+      await range.more();
     }
-    for (const limit of [0, 1.5, undefined]) assert.throws(() => map.range({ limit }), RangeError);
-  });
-}
+  }
+  for (const limit of [0, 1.5, undefined]) assert.throws(() => map.range({ limit }), RangeError);
+});
 
 test("a range follows changes and refills, without loading the map", async (t) => {
   const { node, open } = await setUp(t, "a b c d e f g h i j");

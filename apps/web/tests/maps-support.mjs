@@ -21,7 +21,7 @@ export async function write(node, entries, map = "m") {
 }
 
 /** Returns a link whose `WebSocket` notes its calls, and which can be cut or hold answers back. */
-export function newLink({ isOlder = false } = {}) {
+export function newLink() {
   const link = { calls: [], isCut: false };
   let socket;
   let hold;
@@ -39,7 +39,7 @@ export function newLink({ isOlder = false } = {}) {
     send(text) {
       const { call } = JSON.parse(text);
       if (call) link.calls.push(call);
-      super.send(isOlder ? text.replace(/(?<=\/|&)(changes\/|before=|reverse=)/g, "no$1") : text);
+      super.send(text);
     }
     emit(name, data, ...rest) {
       const deliver = () => super.emit(name, data, ...rest);

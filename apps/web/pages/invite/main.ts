@@ -33,7 +33,7 @@ async function opensStoredApp(): Promise<boolean> {
 async function accept(): Promise<void> {
   // Pages without HTTPS have no worker and no hashes.
   const isStored = await opensStoredApp().catch(() => false);
-  // A browser that was invited by an older node doesn't know its link, and so waits for the answer.
+  // A browser that hasn't stored this link waits for the answer.
   const isKnown = isStored && localStorage.getItem(ACCEPTED);
   const timer = isKnown ? setTimeout(openApp, PATIENCE_MS) : undefined;
   const init = { method: "POST", headers, keepalive: true };

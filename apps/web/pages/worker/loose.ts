@@ -1,5 +1,5 @@
-// Copies of single files, for which the node is asked first: those of drafts, of development
-// servers and of older nodes, and the node's own files.
+// Copies of single files, for which the node is asked first: those of drafts and of development
+// servers, and the node's own files.
 
 import { LONG_PATIENCE_MS, SHORT_PATIENCE_MS, ask, inTime, unlessSilent } from "./link.js";
 import { finish, type WorkerEvent } from "./scope.js";

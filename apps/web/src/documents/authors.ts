@@ -10,7 +10,7 @@ import { type Id, parseId } from "./change.js";
 import { outlineOf } from "./history.js";
 import type { Link } from "./link.js";
 import type { Replica } from "./replica.js";
-import { isOlderNode, keyOf, routeOf } from "./space.js";
+import { keyOf, routeOf } from "./space.js";
 
 /** The pause between two requests, since the node reads the whole history for each. */
 const PAUSE_MS = 500;
@@ -94,7 +94,7 @@ function follow({ replica, status, actors }: Link): Live<Authors> {
   const check = () => {
     if (writers.size !== writerCount) show();
     if (!status.get().isCurrent) asked = undefined;
-    if (isBusy || !status.get().isCurrent || isOlderNode(space)) return;
+    if (isBusy || !status.get().isCurrent) return;
     if (asked && [...actors].every((actor) => asked?.has(actor))) return;
     isBusy = true;
     void ask().then(resume);

@@ -1,5 +1,5 @@
-// Takes over the unsent changes that an older release of this package has stored. It kept them apart
-// for each holder, and an open page of that release locks its holder.
+// Migrates the unsent changes that are stored apart for each holder. A page that still uses that
+// format locks its holder.
 
 import { within } from "../util.js";
 import type { Address } from "./address.js";

@@ -13,7 +13,7 @@ import { drop, reset, rewriteMisfits } from "./repair.js";
 import type { Replica } from "./replica.js";
 import { Returner } from "./returner.js";
 import { type Refusal, Sender } from "./sender.js";
-import { isOlderNode, routeOf } from "./space.js";
+import { routeOf } from "./space.js";
 import type { News } from "./tabs.js";
 
 const RETRY_MS = 500;
@@ -192,13 +192,12 @@ export class Link {
   #follow(attempt: Attempt): void {
     const { space, address } = this.replica.store;
     const since = `&since=${attempt.since.slice(0, MAX_HEADS).join()}`;
-    const query = isOlderNode(space) ? since : `${since}&snapshot=true&receipts=true`;
     const events: ChangesEvent[] = [];
     const failed = (error: Error) => {
       attempt.error = error;
       this.#advance();
     };
-    const route = routeOf(space, address, "changes") + query;
+    const route = routeOf(space, address, "changes") + `${since}&snapshot=true&receipts=true`;
     attempt.stop = space.context.routes.watch<ChangesEvent>(route, {
       opened: () => {
         // The node has ended the stream, as it does after a deletion.

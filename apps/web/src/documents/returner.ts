@@ -9,7 +9,7 @@ import { isDerived } from "./fields.js";
 import { inCausalOrder, type Outline, pastOf } from "./history.js";
 import { covers, type Receipt } from "./receipts.js";
 import type { Replica } from "./replica.js";
-import { isOlderNode, mayWrite, routeOf } from "./space.js";
+import { mayWrite, routeOf } from "./space.js";
 
 const RETRY_MS = 5000;
 
@@ -64,7 +64,7 @@ export class Returner {
   async #returnAll(version: A.Heads, lost: Set<string>): Promise<void> {
     const { store } = this.replica;
     const { space, address } = store;
-    if (isOlderNode(space) || !mayWrite(space)) return;
+    if (!mayWrite(space)) return;
     const receipts = await store.readReceipts();
     const heads = new Set(receipts.map(({ head }) => head));
     const lacking = inCausalOrder(A.getChangesMetaSince(this.replica.copy.doc, version));

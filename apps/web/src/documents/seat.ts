@@ -7,7 +7,7 @@ import { toUtf8 } from "../ledger/bytes.js";
 import type { User } from "../types.js";
 import { localId, path, sleep, toHex } from "../util.js";
 import { claim, isClaimed, lacksLocks, removeClaimed } from "./locks.js";
-import { isOlderNode, keyOf, mayWrite, type SpaceAccess } from "./space.js";
+import { keyOf, mayWrite, type SpaceAccess } from "./space.js";
 
 /** How long a page that is being reloaded may take to release its seat. */
 const RELEASE_MS = 200;
@@ -18,7 +18,7 @@ const MAX_CLAIMED = 16;
 export interface Lane {
   id: string;
   pass?: string;
-  /** Set if the lane lasts only as long as this holder's lease, as with older releases. */
+  /** Set in a stored lane that lasts only as long as this holder's lease. */
   holder?: string;
   /** The session's `lanes`, which differ for each node and user. */
   owner?: string;
@@ -135,7 +135,6 @@ export class Seat {
 
   /**
    * Returns the first lane that passes a test: the leased one, or else one of the seat's free lanes.
-   * An older node refuses those, and their changes are then rewritten.
    */
   findLane(isUsable: (lane: Lane) => boolean): Lane {
     const { lanes: owner, user } = this.space.context.session();
@@ -184,15 +183,14 @@ export class Seat {
     if (!globalThis.location || lacksLocks() || !this.lane) return;
     if ((await listSeats(space)).some(({ isSpare }) => isSpare)) return;
     const spare = { ...newRecord(), isSpare: true };
-    spare.leased = await leaseLane(space, spare.holder, !isOlderNode(space));
+    spare.leased = await leaseLane(space, spare.holder, true);
     await space.context.storage.write([[seatKey(space, spare.id), spare]]);
   }
 
   async #lease(): Promise<string> {
     const record = this.#record;
-    const isOlder = isOlderNode(this.space);
-    const leased = await leaseLane(this.space, record.holder, !isOlder);
-    if (record !== this.#record || isOlder !== isOlderNode(this.space)) return this.#lease();
+    const leased = await leaseLane(this.space, record.holder, true);
+    if (record !== this.#record) return this.#lease();
     const isNew = JSON.stringify(leased) !== JSON.stringify(record.leased);
     record.leased = leased;
     if (isNew) void this.#save();

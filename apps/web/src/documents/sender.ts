@@ -6,7 +6,7 @@ import { futureOf, hashesOf, inCausalOrder } from "./history.js";
 import { rewriteUnsent } from "./repair.js";
 import type { Replica } from "./replica.js";
 import { type Lane, leaseLane } from "./seat.js";
-import { isOlderNode, routeOf } from "./space.js";
+import { routeOf } from "./space.js";
 import type { Unsent } from "./store.js";
 
 const RETRY_MS = 500;
@@ -98,7 +98,7 @@ export class Sender {
     this.#isBusy = true;
     try {
       if (changes.some(this.#isUnacceptable)) {
-        await (isOlderNode(space) ? replica.seat.lease() : replica.seat.tryLease());
+        await replica.seat.tryLease();
         await replica.inTurn(() => rewriteUnsent(replica, this.#isUnacceptable));
       }
       await Promise.all([replica.stored, replica.rewriteStored]);
@@ -119,8 +119,6 @@ export class Sender {
   readonly #isUnacceptable = ({ hash, lane, generation }: Unsent): boolean => {
     const { store } = this.replica;
     if (this.#isStopped) return false;
-    // An older node knows neither derived changes nor lasting lanes.
-    if (!lane?.holder && isOlderNode(store.space)) return true;
     const hasEnded = Boolean(this.refusal?.hasEnded && this.refusal.hashes.has(hash));
     return Boolean(lane) && (hasEnded || generation < store.generation);
   };

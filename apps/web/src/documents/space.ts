@@ -1,5 +1,4 @@
 import type { Context, Grant } from "../types.js";
-import { isFromOlderNode } from "../users.js";
 import { path } from "../util.js";
 import type { Address } from "./address.js";
 
@@ -19,6 +18,3 @@ export const routeOf = ({ grant }: SpaceAccess, { name, template }: Address, end
 export const mayWrite = ({ context, grant }: SpaceAccess) =>
   !context.session().visitor &&
   context.session().grants.some(({ id, write }) => id === grant.id && write);
-
-/** Whether the node is of a release without lasting lanes, snapshots and authors. */
-export const isOlderNode = ({ context }: SpaceAccess) => isFromOlderNode(context.session());

@@ -134,7 +134,7 @@ async function send(
 
 /**
  * Returns the names that were written after a position, or `null` if the node can't tell. A restart
- * or a rebuild hides no write, so the present epoch will do. An older node is taken to have none.
+ * or a rebuild hides no write, so the present epoch will do.
  */
 async function writtenSince({ routes }: ClientContext, write: Write, position: number) {
   const get: Get = (route) => routes.call("GET", route);

@@ -36,7 +36,6 @@ export interface KeptWrite extends Key {
 /** What the node has answered to writes that were sent in a session. */
 export interface Acknowledgement {
   session: Session;
-  /** Older nodes give none. */
   receipt?: string | null;
   isDoubtful?: boolean;
 }

@@ -84,7 +84,7 @@ export class Follower {
         if (error instanceof NodeError && error.status === 0) this.stall();
       }
     }
-    // Release 0.1.1 stored outcomes without an id.
+    // A stored outcome may lack its id.
     const { outcome, payment } = stored;
     return outcome.status === "final" ? { ...outcome, id: outcome.id ?? payment.id } : outcome;
   }

@@ -129,7 +129,7 @@ function describe({ payment, outcome }: Stored, follower: Follower): Sent {
 function openBook(context: Context, state: State, ledger: string) {
   const { storage } = context;
   const plain = `ledger/${ledger}/sent/`;
-  // A tab of release 0.1.1 must not find these: it would send them without `once`.
+  // These are sent with `once`.
   const requests = `ledger/${ledger}/requests/`;
   const following = new Map<string, Follower>();
 

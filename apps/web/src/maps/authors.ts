@@ -8,7 +8,6 @@ import { toUtf8 } from "../ledger/bytes.js";
 import { live, stopAll, viewOf, type Live, type Stop } from "../live.js";
 import { isAt, type Outbox } from "../outbox.js";
 import type { Context, NodeError, User } from "../types.js";
-import { isFromOlderNode } from "../users.js";
 import { coalesce, path, toBase64 } from "../util.js";
 import type { Copy, Get } from "./copy.js";
 import { changesSince, checksumOf, cursorRow, type Cursor, type StoredCursor } from "./cursor.js";
@@ -186,13 +185,9 @@ class Authors {
   }
 
   async #ask(): Promise<void> {
-    const { routes, session } = this.#context;
+    const { routes } = this.#context;
     await this.#restored;
-    while (
-      this.#state !== "stopped" &&
-      this.#source.copy.isCurrent &&
-      !isFromOlderNode(session())
-    ) {
+    while (this.#state !== "stopped" && this.#source.copy.isCurrent) {
       try {
         if (this.#state === "connected") await this.#doubtMissed();
         else if (this.#stale.size) await this.#askAboutStale();

@@ -14,11 +14,11 @@ export interface Cursor {
 
 export type StoredCursor = Cursor & { checksum: number };
 
-/** Returns the row of the cursor for some rows. Earlier releases have theirs under `cursor`. */
+/** Returns the row of the cursor for some rows. */
 export const cursorRow = (prefix: string) => `position of ${prefix}`;
 
 interface Changes {
-  /** An older node has none. */
+  /** Absent if the page may not ask for changes. */
   epoch?: string;
   /** The changed keys with their present values, or `null` if any key may have changed. */
   changes: { key: string; value?: unknown }[] | null;

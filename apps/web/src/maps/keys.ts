@@ -1,13 +1,10 @@
 // Spans of a map's keys, and reading them from the node.
 
 import { mapPath, type Place } from "../outbox.js";
-import type { NodeError } from "../types.js";
 import { path } from "../util.js";
 import type { Get } from "./copy.js";
 
 const MAX_PAGE = 1000;
-/** How an older node refuses `before` and `reverse`. */
-const UNKNOWN_PARAMETER = [400, 422];
 
 export interface Span {
   /** Only keys that start with this. */
@@ -48,19 +45,12 @@ export function queryOf({ prefix, after, before, reverse }: Span, limit: number)
 }
 
 /** Returns the first entries of a span. They are fewer than `count` only if it has no more. */
-export async function readSpan(get: Get, place: Place, span: Span, count = Infinity) {
-  try {
-    return await readPages(get, place, span, count);
-  } catch (error) {
-    const isNewer = span.reverse || span.before !== undefined;
-    if (!isNewer || !UNKNOWN_PARAMETER.includes((error as NodeError).status)) throw error;
-    const { prefix, after, reverse } = span;
-    const all = await readPages(get, place, { prefix, after }, reverse ? Infinity : count);
-    return (reverse ? all.reverse() : all).filter(([key]) => isIn(span, key)).slice(0, count);
-  }
-}
-
-async function readPages(get: Get, place: Place, span: Span, count: number): Promise<Entry[]> {
+export async function readSpan(
+  get: Get,
+  place: Place,
+  span: Span,
+  count = Infinity,
+): Promise<Entry[]> {
   type Page = { entries: { key: string; value: unknown }[]; next: string | null };
   const found: Entry[] = [];
   while (found.length < count) {

@@ -6,7 +6,7 @@
 import { within } from "../util.js";
 
 const SCRIPT = "/_aether/worker.js";
-/** How long an answer may take. The worker of an older node gives none. */
+/** How long an answer may take. A worker that the browser has kept may give none. */
 const GREETING_MS = 3000;
 const RELOAD_MS = 500;
 const STORING_MS = 30_000;
