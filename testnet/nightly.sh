@@ -61,7 +61,7 @@
 # testnet/nightly/parts.sh has the commands. AETHER_PROFILE names the cargo profile of the lab and the
 # benchmarks: release, or dev in rounds and short runs. Logs stay in target/nightly.
 # Outcomes are added to target/nightly/record.tsv, or to the file that NIGHTLY_RECORD names.
-# A check that leaves something out fails, unless testnet/checks/review.sh allows that.
+# A check that leaves something out fails, unless testkit/checks/review.sh allows that.
 # Status: 0 if a check has passed and none has failed.
 #
 # A check that has failed runs again with the same seed, until it passes. One that is cut off when

@@ -186,7 +186,7 @@ fn chain_of<C: serde::Serialize + serde::de::DeserializeOwned>(
             let (id, expires) =
                 (CommandBatchId { session: [1; 16], number }, height * 1000 + LASTING);
             let commands = Commands::read(&batch).expect("the batch was encoded above");
-            let item = Item::Lot { id, expires, commands }.encode();
+            let item = Item::Batch { id, expires, commands }.encode();
             while !payload.push(&item) {
                 payloads.push(std::mem::take(&mut payload));
             }
@@ -273,7 +273,7 @@ impl Instance {
         // Reject oversized commands: a group would skip their parts, and the check would pass
         // without running them.
         for item in block.items() {
-            let Ok(Item::Lot { commands, .. }) = Item::decode(item) else { continue };
+            let Ok(Item::Batch { commands, .. }) = Item::decode(item) else { continue };
             for part in commands.iter().filter_map(Part::decode) {
                 self.execution.check_len(part.command_len()).expect("a command is too long");
             }

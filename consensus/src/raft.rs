@@ -125,6 +125,6 @@ pub use self::{
     published::{Snapshot, Status},
     repaired::{Repaired, mark_repaired, salvage_applied},
     storage::{KEYSPACES, salvage_names},
-    survey::{namesakes, survey},
+    survey::{name_conflicts, survey},
     ticket::Ticket,
 };

@@ -24,7 +24,7 @@ trap 'stop; rm -rf "$scratch" 2>/dev/null || { sleep 2; rm -rf "$scratch"; }' EX
 cd "$scratch"
 
 fail() { echo "$name: $*" >&2; exit 1; }
-skip() { "$root/testnet/checks/omit.sh" "packages/$name" "$*"; exit 77; }
+skip() { "$root/testkit/checks/omit.sh" "packages/$name" "$*"; exit 77; }
 
 need() {
     local tool

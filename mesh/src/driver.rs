@@ -149,7 +149,7 @@ pub(crate) enum RosterChange {
     },
     Left {
         peer: PublicKey,
-        farewell: bool,
+        is_graceful: bool,
     },
 }
 

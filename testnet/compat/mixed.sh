@@ -158,3 +158,13 @@ for order in "old1 new1 new2 old2" "new3 old3 old4 new4"; do
     done
     stop_all
 done
+
+# The version of the rules is part of a development chain's id, and no flag names it any more.
+for version in old new; do
+    rules=()
+    [[ $version == new ]] || rules=(--rules 1)
+    "${programs[$version]}" --data dev evm dev --evm 127.0.0.1:0 "${rules[@]}" >dev.log 2>&1 &
+    eventually grep -q 'started with rules version 1' dev.log
+    kill $! && wait $!
+done
+echo "a development chain of rules version 1 goes on"

@@ -89,10 +89,10 @@ attempt() {
     # Cargo goes on after a test has failed, so the budget may end a check that has found a fault.
     if [[ $outcome == cut ]] && grep -qE '^test .* FAILED$' "$log"; then outcome=failed; fi
     if [[ $outcome == skipped && ! -s $omissions ]]; then
-        OMISSIONS_FILE=$omissions testnet/checks/omit.sh "$name" "$(tail -n 1 "$log")" 2>/dev/null
+        OMISSIONS_FILE=$omissions testkit/checks/omit.sh "$name" "$(tail -n 1 "$log")" 2>/dev/null
     fi
     [[ -z ${OMISSIONS_FILE-} ]] || cat "$omissions" >>"$OMISSIONS_FILE"
-    review=$(testnet/checks/review.sh "$omissions") || [[ $outcome == timeout ]] || outcome=failed
+    review=$(testkit/checks/review.sh "$omissions") || [[ $outcome == timeout ]] || outcome=failed
     add_to_record "$name" "$outcome" "$seconds" "$omissions"
 
     case $outcome in

@@ -79,7 +79,7 @@ lab_with_jumps() {
     if command -v faketime >/dev/null; then
         export AETHER_CLOCK_JUMPS=1
     else
-        testnet/checks/omit.sh chaos/clocks "clock jumps need faketime" || return
+        testkit/checks/omit.sh chaos/clocks "clock jumps need faketime" || return
     fi
     lab "$@"
 }

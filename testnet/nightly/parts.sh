@@ -91,7 +91,7 @@ part_spaces() {
         checkpoints_change_no_value whatever_a_checkpoint_says
     check fleet AETHER_FLEET="$(size 50,600 10,600)" "${crdt[@]}" --test sim -- a_fleet_costs
     full old-fleet AETHER_FLEET=5,14400 "${crdt[@]}" --test sim -- a_fleet_costs
-    check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- restating
+    check compactions AETHER_SEEDS="$(size 2000 100)" "${crdt[@]}" --lib -- rewriting
     check rollbacks AETHER_ROLLBACKS="$(size 255 20)" "${crdt[@]}" --test sim -- rollbacks::
     check presence AETHER_SPACES="$(size 2000 200)" "${crdt[@]}" --test it -- presence_in_many
     long devices AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/devices.sh "$(seeds 200 3)"

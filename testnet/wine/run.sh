@@ -68,7 +68,7 @@ check_tour() {
 }
 
 check_tests() {
-    "$root/testnet/checks/omit.sh" wine/open-files "Wine 8 can't replace a file that is open"
+    "$root/testkit/checks/omit.sh" wine/open-files "Wine 8 can't replace a file that is open"
     CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER=wine cargo_for_windows test --no-fail-fast --tests \
         -p aether-process -p aether-mesh-store -p aether-crdt -- --skip a_cut_under_commits
 }

@@ -1,6 +1,13 @@
 //! The backup of a whole node, as `aether backup` and a ledger's `Member` write and read it.
 //!
-//! It serves those two, and may change with any release. The format keeps its promises.
+//! It serves those two, and may change with any release. The format keeps its promises. [`save`]
+//! writes a backup, [`verify`] checks one, and [`restore`] makes a data folder of it.
+//!
+//! ```no_run
+//! let summary = aether_backup::verify(std::fs::File::open("node.backup")?)?;
+//! println!("{summary:?}");
+//! # anyhow::Ok(())
+//! ```
 //!
 //! # Source layout
 //!

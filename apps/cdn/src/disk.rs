@@ -167,13 +167,13 @@ impl Disk {
         let mut evicted = Vec::new();
         for item in disk.rows.prefix(&[]) {
             let (key, value) = item?;
-            // Undecodable rows come from an older build, and are eventually overwritten.
+            // Undecodable rows are eventually overwritten.
             if let (Ok(key), Ok(records)) =
                 (std::str::from_utf8(&key), ciborium::from_reader::<Vec<Record>, _>(&value[..]))
             {
                 let known = RowMeta::new(&value, &records);
                 disk.bodies.acquire(&known.bodies);
-                // Earlier releases didn't normalize keys, so such rows are now unreachable.
+                // No request reaches a row whose key isn't in normal form.
                 if normal(keys::address(key)) != keys::address(key) {
                     evicted.push((key.into(), known));
                     continue;

@@ -15,7 +15,7 @@ use crate::forwarding::{Forwarding, OriginHost, Visitor, authority, is_unkeyed};
 const PARTITION: Domain = Domain::new("aether 2027-01 cdn layer partition v1");
 
 /// The partition of a layer's requests that have nothing else to set them apart. It isn't 0, where
-/// earlier releases stored a layer's responses for all hosts and all nested routers.
+/// a disk cache may have a layer's responses for all hosts and all nested routers.
 pub(crate) const PLAIN: u64 = 1;
 
 /// A request extension with what the cache has changed about a layer's request.

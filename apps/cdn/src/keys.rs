@@ -2,7 +2,7 @@
 //!
 //! | key | row |
 //! |---|---|
-//! | `SITE/PATH` | responses for all hosts, and all responses that earlier releases stored |
+//! | `SITE/PATH` | responses for all hosts |
 //! | `SITE/PATH SCHEME://HOST` | responses for one scheme and host |
 //! | either, `#GENERATION-NAME` | a slice or a compressed copy, *derived* from such a response |
 //!

@@ -49,8 +49,7 @@ pub struct ChainConfig {
     pub is_dev: bool,
     /// The hash that names the state of a [`GenesisFile`](crate::GenesisFile).
     pub import: Option<B256>,
-    /// The number of the genesis block. Default: 0. Release 0.1.1 refuses a chain that sets this or
-    /// the next field.
+    /// The number of the genesis block. Default: 0.
     pub first_block: u64,
     /// The least timestamp of the genesis block, in seconds since 1970. Default: 0.
     pub first_time: u64,
@@ -138,9 +137,6 @@ pub enum ConfigError {
 
 impl ChainConfig {
     /// Returns the defaults, with no funded account.
-    ///
-    /// They have rules version 1 in every release, since the encoding is part of a chain's id. For
-    /// a new chain, add [`with_rules(2)`](Self::with_rules).
     pub fn new(chain_id: u64) -> Self {
         Self {
             chain_id,
@@ -149,7 +145,7 @@ impl ChainConfig {
             governor: None,
             history: Duration::from_secs(7 * 24 * 3600),
             accounts: BTreeMap::new(),
-            rules: 1,
+            rules: RULES,
             decisions: Vec::new(),
             is_dev: false,
             import: None,
@@ -158,7 +154,8 @@ impl ChainConfig {
         }
     }
 
-    /// Sets the version of the rules to start with.
+    /// Sets the version of the rules to start with. It is part of a chain's id, so a program that
+    /// builds the genesis of a stored chain must name that chain's.
     #[must_use]
     pub const fn with_rules(mut self, version: u64) -> Self {
         self.rules = version;
@@ -244,7 +241,6 @@ impl ChainConfig {
         if self.rules >= 2 || self.is_extended() {
             bytes.extend(alloy_rlp::encode(self.extension()));
         }
-        // A release that would number the blocks from 0 refuses bytes after the extension.
         bytes.extend(self.start().map(alloy_rlp::encode).unwrap_or_default());
         bytes
     }
@@ -293,7 +289,7 @@ mod tests {
 
     #[test]
     fn the_largest_config_fits_in_a_charter_and_round_trips() {
-        let mut config = ChainConfig::new(MAX_CHAIN_ID);
+        let mut config = ChainConfig::new(MAX_CHAIN_ID).with_rules(1);
         config.governor = Some(Address::repeat_byte(1));
         config.accounts = (0..=255).map(|at| (Address::repeat_byte(at), U256::MAX >> 8)).collect();
         let bytes = config.encode();
@@ -305,7 +301,7 @@ mod tests {
 
     #[test]
     fn each_version_keeps_its_bytes() {
-        let mut config = ChainConfig::new(7);
+        let mut config = ChainConfig::new(7).with_rules(1);
         config.gas_price = 0;
         let text = |config: &ChainConfig| hex::encode(&config.encode()[MAGIC.len()..]);
         let nobody = format!("94{}", "00".repeat(20));
@@ -328,7 +324,7 @@ mod tests {
 
     #[test]
     fn initial_decisions_are_checked() {
-        let mut config = ChainConfig::new(7).with_rules(2);
+        let mut config = ChainConfig::new(7);
         for decision in [Decision::ContractSize(0), Decision::Rules(3), Decision::GasPrice(0)] {
             config.decisions = vec![decision];
             assert!(matches!(config.check(), Err(ConfigError::Decision(_))), "{decision}");
@@ -340,7 +336,7 @@ mod tests {
     #[test]
     fn a_chain_that_nobody_could_use_is_refused() {
         assert_eq!(ChainConfig::new(0).check(), Err(ConfigError::ChainId(0)));
-        let mut config = ChainConfig::new(7);
+        let mut config = ChainConfig::new(7).with_rules(1);
         assert_eq!(config.check(), Err(ConfigError::Unfunded));
         config.gas_price = 0;
         assert_eq!(config.check(), Ok(()));

@@ -169,10 +169,6 @@ impl GenesisFile {
             let note = "if the exported chain goes on, this one needs another --chain-id";
             notes.insert(note.to_owned());
         }
-        if self.first_block > 0 {
-            let first = self.first_block;
-            notes.insert(format!("the chain begins at block {first}, which release 0.1.1 refuses"));
-        }
         if let ahead @ 60.. = self.first_time.saturating_sub(wall() / 1000) {
             notes.insert(format!(
                 "the file's timestamp is {ahead} s ahead, and the chain's time stands still until \
@@ -272,7 +268,7 @@ impl GenesisFile {
     }
 
     fn config_with(&self, chain_id: u64, more: &[Decision]) -> ChainConfig {
-        let mut config = ChainConfig::new(chain_id).with_rules(2);
+        let mut config = ChainConfig::new(chain_id);
         config.import = Some(self.hash());
         for decision in self.decisions.iter().chain(more) {
             match *decision {

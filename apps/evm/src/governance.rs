@@ -126,9 +126,6 @@ impl Chain {
     /// together once validators with more than two thirds of the stake have voted for the same
     /// list, in any order. A vote counts for 7 days.
     ///
-    /// Upgrade all members before voting to leave rules version 1. A release that has no votes goes
-    /// on under that version, with blocks of its own.
-    ///
     /// # Errors
     /// The vote is [refused](SubmitError::Refused), or wasn't confirmed.
     pub async fn vote(&self, key: &SecretKey, decisions: &[Decision]) -> Result<Voted, ChainError> {

@@ -13,7 +13,7 @@
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let node = Node::builder(Preset::Local).mesh("evm-example").spawn().await?;
 //!     let alice = dev::Key::test(0).address();
-//!     let mut config = ChainConfig::new(31_337).with_rules(2);
+//!     let mut config = ChainConfig::new(31_337);
 //!     config.accounts.insert(alice, U256::from(255_u64));
 //!     let mut charter = Charter::new("shop", 1);
 //!     charter.application = config.encode();

@@ -2,7 +2,7 @@
 //!
 //! The rows for a log's address and first topic are part of a block's history. This module adds
 //! those for its later topics, which are local under all rules. A member may lack them for blocks
-//! that an earlier release has executed, or that came in a snapshot. Each new block then indexes
+//! from before it had this index, or that came in a snapshot. Each new block then indexes
 //! some of those, and a search reads the rest by their other rows.
 //!
 //! The cost of a search follows the filter's rarest part, and not the length of the chain. The

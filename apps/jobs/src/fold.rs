@@ -137,8 +137,7 @@ impl PartialEq for Partial {
     }
 }
 
-/// A partial with a long sum is encoded as its text. The first release fails to decode that,
-/// whereas it would skip another field.
+/// A partial with a long sum is encoded as its text.
 impl<C> Encode<C> for Partial {
     fn encode<W: encode::Write>(
         &self,

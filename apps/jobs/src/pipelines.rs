@@ -45,7 +45,7 @@
 //! | `format` | how events are written |
 //! | `pipeline` | a pipeline's description |
 //! | `checks` | refusing settings |
-//! | `signed` | a pipeline's signature, and what older releases see of it |
+//! | `signed` | a pipeline's signature |
 //! | `status` | a pipeline's progress |
 //! | `proto` | all decisions: events, windows, the journal's records, who runs what |
 //! | `catalog` | what the broker stores |

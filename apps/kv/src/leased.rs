@@ -59,7 +59,7 @@ pub struct LeaseStatus {
     /// The time to live.
     pub ttl: Duration,
     /// When the lease was last renewed, by the leader's clock, in milliseconds since the Unix
-    /// epoch. Unknown if an earlier release renewed it.
+    /// epoch. A stored lease may lack it until its next renewal.
     pub renewed: Option<u64>,
     /// The first 10 keys that end with the lease.
     pub keys: Vec<Bytes>,

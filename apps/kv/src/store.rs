@@ -168,13 +168,13 @@ impl Store {
         Self::NAMESPACE.list(node).await
     }
 
-    /// Returns the other nodes in the mesh that have a store with this name. Nodes that are down or
-    /// run an older release are not listed.
+    /// Returns the other nodes in the mesh that have a store with this name. Nodes that are down
+    /// are not listed.
     ///
     /// # Errors
     /// The name is invalid, or the node has stopped.
-    pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
-        Self::NAMESPACE.namesakes(node, name).await
+    pub async fn name_conflicts(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
+        Self::NAMESPACE.name_conflicts(node, name).await
     }
 
     /// Returns the name of the store that a ticket is for.

@@ -63,8 +63,8 @@ pub trait Application: Send + 'static {
     ///
     /// A new ledger needs no value: all its upgrades wait for a confirmation. On one that began
     /// lenient, `None` lets leaders hold back an upgrade that no quorum has, which takes an honest
-    /// leader of this release before its height. If a ledger has halted before rules that no
-    /// program has, give the version that was in force: it then goes on under that version.
+    /// leader before its height. If a ledger has halted before rules that no program has, give the
+    /// version that was in force: it then goes on under that version.
     const UNCONFIRMED_RULES: Option<u32> = None;
 
     /// The version from which a ledger that began lenient is [strict](crate::Ledger::is_strict).

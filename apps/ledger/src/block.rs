@@ -7,7 +7,7 @@ use aether_ledger_client::Transaction;
 /// took effect have a [`Receipt`](crate::Receipt).
 pub fn transactions(block: &Block) -> impl Iterator<Item = Transaction> {
     let commands = block.items().flat_map(|item| match Item::decode(item) {
-        Ok(Item::Lot { commands, .. }) => commands.iter().collect(),
+        Ok(Item::Batch { commands, .. }) => commands.iter().collect(),
         _ => Vec::new(),
     });
     commands.filter_map(|command| ciborium::from_reader(command).ok())

@@ -1,8 +1,8 @@
 //! The genesis configuration of a ledger.
 //!
-//! A ledger from `GenesisConfig::encode`, such as that of `aether ledger dev`, is strict by a mark
-//! in block 1. A leader leaves the mark out if it has met a member that lacks strict ledgers. The
-//! `aether` program and `tokens::open` leave it out if there are several validators.
+//! A new ledger begins with a [`Setup`]. Stored ledgers, and that of `aether ledger dev`, may have
+//! only a configuration. Those are strict if their first block has a mark, which the `aether`
+//! program leaves out if there are several validators.
 
 mod setup;
 
@@ -36,19 +36,17 @@ pub struct GenesisConfig {
 }
 
 impl GenesisConfig {
-    /// Encodes the configuration for a genesis, as all releases do.
-    ///
-    /// The ledger is [strict](crate::Ledger::is_strict), unless a member of release 0.1.0 is there
-    /// for its first block, or that block's leader is dishonest. With a [`Setup`] it always is.
-    /// With the default [`Prices`], a refused call that offers no fee keeps its nonce.
+    /// Encodes the configuration of a ledger that is strict if its first block is marked. With the
+    /// default [`Prices`], a refused call that offers no fee keeps its nonce.
+    #[doc(hidden)]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         ciborium::into_writer(self, &mut bytes).expect("writing to a Vec cannot fail");
         bytes
     }
 
-    /// Encodes the configuration of a ledger that begins lenient, so that members of release 0.1.0
-    /// can join it at any time.
+    /// Encodes the configuration of a ledger that begins lenient, for tests of stored ledgers.
+    #[doc(hidden)]
     pub fn encode_lenient(&self) -> Vec<u8> {
         [&self.encode()[..], setup::LENIENT].concat()
     }
@@ -61,7 +59,7 @@ impl GenesisConfig {
         Self::decode(&genesis.application)
     }
 
-    /// Decodes the output of [`encode`](Self::encode), or of [`Setup::encode`].
+    /// Decodes the application data of a ledger's genesis.
     ///
     /// # Errors
     /// As for [`of`](Self::of).
@@ -72,7 +70,6 @@ impl GenesisConfig {
 
 /// An error reading a ledger's configuration from a genesis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[doc(alias = "BeginningError")]
 pub enum GenesisConfigError {
     /// The genesis exceeds its limits.
     #[error(transparent)]

@@ -36,6 +36,7 @@ use crate::{
     host::{BlockInfo, Host},
     params::Params,
     refused::Refused,
+    rules::Rules,
     signatures::SignatureCache,
     staking,
     upgrades::{self, InForce, Upgrade},
@@ -91,8 +92,8 @@ pub struct Ledger<A> {
     /// to check transactions before they are proposed. Execution uses the time of its block.
     time: Cell<u64>,
     pub(crate) clock: Cell<u64>,
-    /// The latest block's rules, for quotes. Execution reads them from the rows.
-    latest_rules: Cell<u32>,
+    /// The rules of the block that is being executed, or else of the latest.
+    block_rules: Cell<Rules>,
     /// Why recent calls were refused. Rows don't say, or rewording an error would fork the ledger.
     reasons: Cache<TransactionId, String>,
 }
@@ -109,6 +110,7 @@ impl<A: Application> Ledger<A> {
         if config.staking.is_some() && staking::elect(&rows).as_ref() != Some(&genesis.validators) {
             return Err(GenesisConfigError::Validators);
         }
+        let rules = Rules::new::<A>(&config, &start, Self::in_force(&rows, 0));
         Ok(Self {
             application,
             chain,
@@ -126,7 +128,7 @@ impl<A: Application> Ledger<A> {
             reasons: Cache::new(MAX_REASONS),
             time: Cell::new(genesis.time),
             clock: Cell::new(0),
-            latest_rules: Cell::new(Self::in_force(&rows, 0).rules),
+            block_rules: Cell::new(rules),
         })
     }
 
@@ -140,38 +142,39 @@ impl<A: Application> Ledger<A> {
         &self.config
     }
 
-    /// Returns the parameters of a hook. A call has its own `is_dry_run` and `is_strict`.
-    fn params(config: &GenesisConfig, start: &Start, rules: u32) -> Params {
+    /// Returns the parameters of a call.
+    const fn params(config: &GenesisConfig, rules: Rules) -> Params {
         Params {
-            is_second_edition: Self::is_second_edition_under(start, rules),
             staking: config.staking,
             governor: config.governor,
             unconfirmed_rules: A::UNCONFIRMED_RULES,
             is_dry_run: false,
-            is_strict: true,
+            version: rules.version,
+            is_strict: rules.is_strict,
+            is_second_edition: rules.is_second_edition,
         }
+    }
+
+    /// Returns the parameters of a hook, which is strict on every ledger.
+    const fn hook_params(config: &GenesisConfig, rules: Rules) -> Params {
+        Params { is_strict: true, ..Self::params(config, rules) }
     }
 
     pub(crate) fn in_force(rows: &dyn ReadRows, height: u64) -> InForce {
         upgrades::in_force(rows, height, A::UNCONFIRMED_RULES)
     }
 
-    fn next_in_force(&self, view: &View<'_>) -> InForce {
-        self.read(view, |rows| Self::in_force(rows, view.height() + 1))
+    /// Returns the rules of the block at `height`, which is the next or the last one on `rows`.
+    pub(crate) fn rules_at(&self, rows: &dyn ReadRows, height: u64) -> Rules {
+        Rules::new::<A>(&self.config, &self.start, Self::in_force(rows, height))
+    }
+
+    fn next_rules(&self, view: &View<'_>) -> Rules {
+        self.read(view, |rows| self.rules_at(rows, view.height() + 1))
     }
 
     fn next_block(&self, view: &View<'_>) -> BlockInfo {
         BlockInfo { height: view.height() + 1, time: self.time.get().max(self.clock.get()) }
-    }
-
-    fn is_strict_under(in_force: InForce) -> bool {
-        let mut firsts = A::STRICT_FROM.into_iter().chain(A::SECOND_EDITION_FROM);
-        in_force.began_strict || firsts.any(|first| in_force.rules >= first)
-    }
-
-    fn is_second_edition_under(start: &Start, rules: u32) -> bool {
-        matches!(start, Start::Strict { is_second_edition: true, .. })
-            || A::SECOND_EDITION_FROM.is_some_and(|first| rules >= first)
     }
 
     /// Whether the next block follows the second edition of this library's own rules:
@@ -185,15 +188,15 @@ impl<A: Application> Ledger<A> {
     /// [`found`](Self::found) begins a ledger in this edition. Any other reaches it with
     /// [`SECOND_EDITION_FROM`](Application::SECOND_EDITION_FROM).
     pub fn is_second_edition(&self, view: &View<'_>) -> bool {
-        Self::is_second_edition_under(&self.start, self.next_in_force(view).rules)
+        self.next_rules(view).is_second_edition
     }
 
     /// Whether the next block is strict: a call that it refuses pays its fee, uses its nonce and
     /// counts against its limit of work, and a row that [doesn't decode](Host::read) refuses the
-    /// call. New ledgers are strict. Those of release 0.1.0 are lenient until they reach
+    /// call. New ledgers are strict. A lenient one becomes strict with
     /// [`STRICT_FROM`](Application::STRICT_FROM).
     pub fn is_strict(&self, view: &View<'_>) -> bool {
-        self.awaits_mark(view) || Self::is_strict_under(self.next_in_force(view))
+        self.awaits_mark(view) || self.next_rules(view).is_strict
     }
 
     fn awaits_mark(&self, view: &View<'_>) -> bool {
@@ -262,7 +265,7 @@ impl<A: Application> Ledger<A> {
 
     /// Returns the rules version of the next block, and the most recently scheduled upgrade.
     pub fn rules(&self, view: &View<'_>) -> (u32, Option<Upgrade>) {
-        (self.next_in_force(view).rules, upgrades::newest(view))
+        (self.next_rules(view).version, upgrades::newest(view))
     }
 
     /// Returns the latest events [emitted](Host::emit) with a tag, newest first, optionally only
@@ -296,13 +299,13 @@ impl<A: Application> Ledger<A> {
     /// Returns the minimum fee in the next block for a signed or unsigned transaction, or `None` if
     /// the application does not recognize the call, or panics over it.
     pub fn least_fee_at(&self, view: &View<'_>, transaction: &Transaction) -> Option<u64> {
-        self.least_fee_under(self.next_in_force(view).rules, transaction)
+        self.least_fee_under(self.next_rules(view).version, transaction)
     }
 
     /// Like [`least_fee_at`](Self::least_fee_at), under the rules of the last block that this value
     /// has executed, or else those of the genesis.
     pub fn least_fee(&self, transaction: &Transaction) -> Option<u64> {
-        self.least_fee_under(self.latest_rules.get(), transaction)
+        self.least_fee_under(self.block_rules.get().version, transaction)
     }
 
     pub(crate) fn least_fee_under(&self, rules: u32, transaction: &Transaction) -> Option<u64> {
@@ -311,9 +314,9 @@ impl<A: Application> Ledger<A> {
 
     /// Returns the distinct minimum fees of a transaction under all rules that have been in force.
     pub(crate) fn least_fees(&self, view: &View<'_>, transaction: &Transaction) -> BTreeSet<u64> {
-        let next = self.next_in_force(view);
+        let next = self.next_rules(view);
         let mut versions = blocks::past_rules(view, next);
-        versions.insert(next.rules);
+        versions.insert(next.version);
         versions.into_iter().filter_map(|rules| self.least_fee_under(rules, transaction)).collect()
     }
 

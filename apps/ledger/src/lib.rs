@@ -78,12 +78,13 @@
 //! | `records` | the rows that record request ids, fees and stakes |
 //! | `refused` | reasons for refusing a transaction |
 //! | `error` | errors of submitting a call |
-//! | `params` | the genesis parameters that call execution depends on |
+//! | `params` | the parameters of a call |
 //! | `host` | accounts, rows, and the environment in which a call executes |
 //! | `staking` | validators chosen by stake |
 //! | `upgrades` | scheduled changes of the rules |
 //! | `genesis` | the initial state |
 //! | `application` | the logic that a user gives to a ledger |
+//! | `rules` | the rules of a block |
 //! | `ledger` | the state machine, the validators' votes, the index of old blocks |
 //! | `reading` | reading without making a block |
 //! | `founding` | founding, joining and reopening a ledger |
@@ -119,6 +120,7 @@ mod params;
 mod reading;
 mod records;
 mod refused;
+mod rules;
 mod sandbox;
 mod signatures;
 mod staking;

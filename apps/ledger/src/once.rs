@@ -109,7 +109,7 @@ impl<A: Application> Ledger<A> {
         if request.nonce > next {
             return Lookup::Early { next };
         }
-        // Members of earlier releases look for a request under the minimum fee.
+        // In the first edition, members look for a request under the minimum fee.
         if !self.is_second_edition(view)
             && self.least_fee_at(view, request).is_some_and(|least| request.fee > least)
             && !self.least_fees(view, request).contains(&request.fee)

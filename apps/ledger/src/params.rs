@@ -1,4 +1,4 @@
-//! The genesis parameters that call execution depends on.
+//! The parameters that a call is executed with.
 
 use aether_ledger_client::Address;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,8 @@ pub(crate) struct Params {
     pub(crate) unconfirmed_rules: Option<u32>,
     /// Whether this is a dry run of a call that has not been proposed yet.
     pub(crate) is_dry_run: bool,
+    /// The version of the application's rules.
+    pub(crate) version: u32,
     /// Whether the ledger is [strict](crate::Ledger::is_strict).
     pub(crate) is_strict: bool,
     /// Whether the ledger is in its [second edition](crate::Ledger::is_second_edition).

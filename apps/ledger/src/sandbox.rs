@@ -119,7 +119,7 @@ impl<A: Application> Sandbox<A> {
         let nonce = self.account(&signers.address()).nonce;
         let made = Transaction::new(chain, signers, nonce, call);
         let mut transaction = made.expect("the call is too large");
-        let rules = Ledger::<A>::in_force(&self.rows, self.moment.height + 1).rules;
+        let rules = self.ledger.rules_at(&self.rows, self.moment.height + 1).version;
         transaction.fee = self.ledger.least_fee_under(rules, &transaction).unwrap_or_default();
         transaction.sign(chain, key).expect("the key is the account's only signer");
         transaction

@@ -78,7 +78,7 @@ impl Replica {
     }
 
     fn can_go_on(&self) -> bool {
-        let rules = self.program.rules_at(&self.rows, self.next as u64).rules;
+        let rules = self.program.rules_at(&self.rows, self.next as u64).version;
         self.is_running && rules <= self.program.newest_rules()
     }
 
@@ -116,7 +116,7 @@ impl Testbed {
         Self::open(make, genesis(validators, setup.or_newest(A::RULES).encode()))
     }
 
-    /// Founds a ledger as release 0.1.0 did, to test its way to
+    /// Founds a lenient ledger, to test how a stored one gets to
     /// [`STRICT_FROM`](Application::STRICT_FROM).
     ///
     /// # Panics
@@ -283,7 +283,7 @@ impl Testbed {
 
     /// Returns the rules version of the next block.
     pub fn rules(&self) -> u32 {
-        self.newest_program().rules_at(&self.rows, self.height() + 1).rules
+        self.newest_program().rules_at(&self.rows, self.height() + 1).version
     }
 
     /// Returns the height of the last block.

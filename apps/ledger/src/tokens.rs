@@ -147,7 +147,7 @@ impl Application for Tokens {
 
     const STRICT_FROM: Option<u32> = Some(3);
 
-    /// Released programs begin version 2 at its height. This stays 2 when later versions come.
+    /// In stored ledgers, version 2 began at its height. This stays 2 when later versions come.
     const UNCONFIRMED_RULES: Option<u32> = Some(2);
 
     /// A call costs one unit of work per payee, 100 units for a name operation, and one unit

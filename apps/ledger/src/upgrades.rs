@@ -7,14 +7,12 @@
 //! held, and the old rules go on past that height. A member whose program lacks rules that have
 //! begun halts before their first block, and resumes there once the program is upgraded.
 //!
-//! Earlier releases began every upgrade at its height, and their blocks state nothing. So a hold is
-//! recorded, and an upgrade that a quorum has in time leaves the same rows as it did then.
+//! Stored blocks may state nothing, and their upgrades began at their height. So only a hold is
+//! recorded, and an upgrade that a quorum has in time leaves the same rows either way.
 //!
 //! On a ledger that began lenient, `Application::UNCONFIRMED_RULES` says which versions need no
 //! statement. Use `Some(1)` if the ledger has had no upgrade, so that every upgrade waits for one.
-//! With `None`, holding an upgrade back takes a quorum that is built with this release, and members
-//! with an older library must be upgraded once an upgrade is held. Version 2 of the built-in ledger
-//! needs no statement, and begins at its height.
+//! Version 2 of the built-in ledger needs no statement, and begins at its height.
 
 use aether_consensus::ReadRows;
 use aether_ledger_client::Address;
@@ -48,8 +46,8 @@ struct Schedule {
     began_strict: bool,
 }
 
-/// The row of a ledger that began strict. Earlier releases see a version in it that they lack, so
-/// they halt on a data folder or snapshot that they would execute differently.
+/// The row of a ledger that began strict. Its outer fields name a version that no program has,
+/// so that one which only knows lenient ledgers halts. The row is hashed, so its form is fixed.
 #[derive(Serialize, Deserialize)]
 struct Fenced {
     before: u32,
@@ -57,7 +55,7 @@ struct Fenced {
     strict: Schedule,
 }
 
-/// The rules of a block.
+/// What the schedule says about a block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InForce {
     pub(crate) rules: u32,
@@ -83,8 +81,8 @@ impl Schedule {
         if has_begun { self.next.rules } else { self.before }
     }
 
-    /// Whether it may be cancelled at `height`. Earlier releases refuse every cancellation, so this
-    /// holds only in states that they never reach.
+    /// Whether it may be cancelled at `height`. This holds only in states that blocks without
+    /// statements never reach, since those have refused every cancellation.
     fn may_cancel(&self, height: u64, unconfirmed: Option<u32>) -> bool {
         self.next.rules > self.before
             && self.is_held(unconfirmed)
@@ -157,11 +155,6 @@ pub(crate) fn schedule_confirmed(rows: &dyn ReadRows, before: u32, next: Upgrade
     Schedule { before, next, is_held: Some(false), ..read_schedule(rows) }.encode()
 }
 
-/// Returns the rules version at `height`.
-pub(crate) fn rules(rows: &dyn ReadRows, height: u64, unconfirmed: Option<u32>) -> u32 {
-    in_force(rows, height, unconfirmed).rules
-}
-
 pub(crate) fn in_force(rows: &dyn ReadRows, height: u64, unconfirmed: Option<u32>) -> InForce {
     let schedule = read_schedule(rows);
     let rules = schedule.rules(height, unconfirmed);
@@ -202,15 +195,15 @@ impl Host<'_> {
     /// Returns the version of the execution rules for the current block. An
     /// application that changes its behavior branches on this version, and declares the latest
     /// version that it supports in [`RULES`](crate::Application::RULES).
-    pub fn rules(&self) -> u32 {
-        rules(self, self.block().height, self.params.unconfirmed_rules)
+    pub const fn rules(&self) -> u32 {
+        self.params.version
     }
 
     /// Whether to enforce a restriction that was introduced in version `rules`. Returns `true` once
     /// that version is active, and always during the dry run before a call is proposed. The dry run
-    /// thus reports users' mistakes early, while members of all releases still execute proposed
+    /// thus reports users' mistakes early, while all members still execute proposed
     /// calls identically.
-    pub fn refuses_by(&self, rules: u32) -> bool {
+    pub const fn refuses_by(&self, rules: u32) -> bool {
         self.params.is_dry_run || self.rules() >= rules
     }
 
@@ -246,20 +239,24 @@ mod tests {
 
     use super::*;
 
-    /// The row of released programs, for version 3 from block 3.
-    const RELEASED: &[u8] = b"\xa2\x66before\x01\x64next\xa2\x65rules\x03\x66height\x03";
+    fn rules(rows: &dyn ReadRows, height: u64, unconfirmed: Option<u32>) -> u32 {
+        in_force(rows, height, unconfirmed).rules
+    }
+
+    /// The stored row of a lenient ledger, for version 3 from block 3.
+    const LENIENT_ROW: &[u8] = b"\xa2\x66before\x01\x64next\xa2\x65rules\x03\x66height\x03";
 
     #[test]
     fn a_new_schedule_is_stored_as_released_programs_store_it() {
         let next = Upgrade { rules: 3, height: 3 };
-        assert_eq!(schedule(&BTreeMap::new(), 1, next), RELEASED);
+        assert_eq!(schedule(&BTreeMap::new(), 1, next), LENIENT_ROW);
     }
 
     #[test]
     fn released_programs_halt_on_the_row_of_a_ledger_that_began_strict() {
         let rows = BTreeMap::from([(RULES.to_vec(), strict_from_start(1))]);
         let row = schedule(&rows, 1, Upgrade { rules: 3, height: 3 });
-        assert!(row.ends_with(&[b"\x66strict", RELEASED].concat()));
+        assert!(row.ends_with(&[b"\x66strict", LENIENT_ROW].concat()));
         let as_released: Schedule = ciborium::from_reader(&row[..]).unwrap();
         assert_eq!(as_released.rules(1, None), u32::MAX);
     }
@@ -269,7 +266,7 @@ mod tests {
         for unconfirmed in [None, Some(2), Some(3)] {
             // Each of six blocks states nothing, too little, or enough.
             for case in 0..3_u64.pow(6) {
-                let mut rows = BTreeMap::from([(RULES.to_vec(), RELEASED.to_vec())]);
+                let mut rows = BTreeMap::from([(RULES.to_vec(), LENIENT_ROW.to_vec())]);
                 let mut is_known = unconfirmed != Some(2);
                 let mut was_held = false;
                 let mut has_begun = false;
@@ -277,7 +274,7 @@ mod tests {
                     has_begun |= height >= 3 && is_known;
                     was_held |= !has_begun && !is_known;
                     assert_eq!(rules(&rows, height, unconfirmed) == 3, has_begun, "{case}");
-                    assert!(was_held || rows[RULES] == RELEASED, "{case}");
+                    assert!(was_held || rows[RULES] == LENIENT_ROW, "{case}");
                     let quorum = 1 + case / 3_u64.pow(digit) % 3;
                     if quorum > 1 {
                         is_known = quorum == 3 || unconfirmed == Some(3);

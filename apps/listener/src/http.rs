@@ -2,6 +2,7 @@
 
 mod connection;
 mod guard;
+mod range;
 
 use std::{
     pin::{Pin, pin},
@@ -14,7 +15,7 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 
-pub use self::{connection::Connection, guard::Guard};
+pub use self::{connection::Connection, guard::Guard, range::byte_range};
 
 /// Timeout for reading an HTTP/1.1 request head, including idle time before the request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

@@ -18,7 +18,7 @@
 set -euo pipefail
 for program in pebble pebble-challtestsrv curl openssl python3; do
     command -v "$program" >/dev/null || {
-        "$(dirname "$0")/../../../testnet/checks/omit.sh" judges/acme "$program is needed"
+        "$(dirname "$0")/../../../testkit/checks/omit.sh" judges/acme "$program is needed"
         exit 77
     }
 done

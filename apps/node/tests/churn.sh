@@ -13,7 +13,7 @@ servers=5
 ((nodes > 30)) || { echo "NODES is $nodes: give a number from 31 to 100" >&2; exit 2; }
 for program in curl jq; do
     command -v "$program" >/dev/null && continue
-    "$(dirname "$0")/../../../testnet/checks/omit.sh" tour/churn "$program is needed"
+    "$(dirname "$0")/../../../testkit/checks/omit.sh" tour/churn "$program is needed"
     exit 77
 done
 aether=$("$(dirname "$0")/../../../testnet/built.sh" -p aether-node)/aether

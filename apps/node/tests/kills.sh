@@ -11,7 +11,7 @@
 set -euo pipefail
 steps=${1:-10}
 if ! strace -qq -o /dev/null true 2>/dev/null; then
-    "$(dirname "$0")/../../../testnet/checks/omit.sh" node/kills "strace is missing or not allowed"
+    "$(dirname "$0")/../../../testkit/checks/omit.sh" node/kills "strace is missing or not allowed"
     exit 77
 fi
 built=$("$(dirname "$0")/../../../testnet/built.sh" -p aether-node)

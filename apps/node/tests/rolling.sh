@@ -8,7 +8,7 @@ set -euo pipefail
 PATH=$PATH:/usr/sbin
 for program in haproxy wrk curl python3; do
     command -v "$program" >/dev/null && continue
-    "$(dirname "$0")/../../../testnet/checks/omit.sh" web/rolling "$program is needed"
+    "$(dirname "$0")/../../../testkit/checks/omit.sh" web/rolling "$program is needed"
     exit 77
 done
 aether=$("$(dirname "$0")/../../../testnet/built.sh" -p aether-node)/aether

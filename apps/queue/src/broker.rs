@@ -196,12 +196,12 @@ impl Broker {
     }
 
     /// Returns the other nodes of the mesh that are members of a broker with this name. Nodes that
-    /// are down or run an older release are not found.
+    /// are down are not found.
     ///
     /// # Errors
     /// The name is invalid, or the node has stopped.
-    pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
-        Self::NAMESPACE.namesakes(node, name).await
+    pub async fn name_conflicts(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
+        Self::NAMESPACE.name_conflicts(node, name).await
     }
 
     /// Returns the name of the broker that a ticket is for.

@@ -25,6 +25,14 @@ pub fn binary_format(start: &[u8]) -> Option<&'static str> {
     is_likely(start).then_some(name)
 }
 
+pub(crate) const fn refuse_workbook(start: &[u8]) -> Result<(), Error> {
+    match start {
+        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => Err(Error::Workbook),
+        _ => Ok(()),
+    }
+}
+
 pub(crate) fn refuse_known(start: &[u8]) -> Result<(), Error> {
+    refuse_workbook(start)?;
     binary_format(start).map_or(Ok(()), |name| Err(Error::Binary(name)))
 }

@@ -15,7 +15,7 @@ pub enum Error {
     /// The input is a binary spreadsheet file, such as `.xlsx`.
     #[error("the file is a spreadsheet workbook, not text: save the sheet as \"CSV UTF-8\"")]
     Workbook,
-    /// The input is not valid UTF-8, and no other encoding was detected or given.
+    /// The input is not valid UTF-8, and no other encoding was marked or given.
     #[error(
         "line {line}: invalid UTF-8: save the file as \"CSV UTF-8\", or pass --encoding \
          windows-1252 if `{excerpt}` looks right"
@@ -27,6 +27,12 @@ pub enum Error {
         /// The text around the invalid bytes, decoded as Windows-1252.
         excerpt: String,
     },
+    /// The input has NUL bytes at its start, as UTF-16 without a byte order mark has.
+    #[error(
+        "the file has NUL bytes, as UTF-16 without a byte order mark does: save it as \"CSV \
+         UTF-8\", or pass --encoding utf-16le or utf-16be"
+    )]
+    UnmarkedUtf16,
     /// The input starts as UTF-16, but is not valid UTF-16.
     #[error("invalid UTF-16 at or after line {line}: the file may be truncated")]
     #[non_exhaustive]
@@ -38,7 +44,7 @@ pub enum Error {
     #[error("the table is empty")]
     Empty,
     /// No row has the columns that the options name.
-    #[error("column {} not found; the columns are: {}", wanted.join(" or "), found.join(", "))]
+    #[error("column {} not found; the columns are: {}", wanted.join(" or "), listed(found))]
     #[non_exhaustive]
     ColumnNotFound {
         /// The columns that the options name.
@@ -89,6 +95,15 @@ fn first_as_argument(names: &[String]) -> String {
         true => format!("'{first}'"),
         false => first.to_owned(),
     }
+}
+
+/// Lists the names of columns, and the cause if one of them is garbled.
+fn listed(names: &[String]) -> String {
+    let names = names.join(", ");
+    if names.contains(char::REPLACEMENT_CHARACTER) {
+        return format!("{names}; the header is not UTF-8, so pass --encoding");
+    }
+    names
 }
 
 /// Escapes control characters other than tabs, so that input can't break a line or drive a

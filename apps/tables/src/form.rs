@@ -19,7 +19,6 @@ use crate::{
     hints::Hints,
     row::{Flaw, Row, lead},
     scan::{count_lines, without_mark},
-    text::windows_1252,
 };
 
 /// The form of a table.
@@ -67,11 +66,9 @@ const fn initial(lead: u8) -> u128 {
     1 << (lead & 0x7f)
 }
 
-/// Returns a cell as a name. One that isn't UTF-8 is read as Windows-1252.
+/// Returns a cell as a name.
 fn name(cell: &[u8]) -> String {
-    let text = String::from_utf8(cell.to_vec())
-        .unwrap_or_else(|_| cell.iter().copied().map(windows_1252).collect());
-    text.trim().to_owned()
+    String::from_utf8_lossy(cell).trim().to_owned()
 }
 
 fn cells(row: &Row) -> Vec<Vec<u8>> {

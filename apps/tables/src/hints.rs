@@ -9,7 +9,7 @@ use crate::{column::Decimal, dialect::Quoting, error::Error, text::Encoding};
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct Hints {
-    /// The encoding of text that is neither UTF-8 nor UTF-16, for a [`Decoder`](crate::Decoder).
+    /// The encoding of text without a byte order mark, for a [`Decoder`](crate::Decoder).
     #[n(0)] pub encoding: Option<Encoding>,
     /// The separator of cells.
     #[n(1)] pub separator: Option<u8>,

@@ -1,11 +1,12 @@
-//! Decoding of text files, whichever program saved them.
+//! Decoding of text files: as their byte order mark says, else as the user says, else as UTF-8.
 
 use std::{
+    fmt,
     fs::File,
     io::{self, BufReader, Cursor, Read, Seek as _, Write as _},
-    str::from_utf8,
 };
 
+use encoding_rs::{DecoderResult, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use minicbor::{Decode, Encode};
 
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
 /// The number of bytes per read.
 const CHUNK: u64 = 64 << 10;
 
-/// A text encoding that can't be detected from the file.
+/// The encoding of a text without a byte order mark, if it isn't UTF-8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[non_exhaustive]
@@ -25,6 +26,10 @@ const CHUNK: u64 = 64 << 10;
 pub enum Encoding {
     /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1.
     #[n(0)] Windows1252,
+    /// UTF-16, little endian.
+    #[n(1)] Utf16Le,
+    /// UTF-16, big endian.
+    #[n(2)] Utf16Be,
 }
 
 /// An error or warning about a text, at or after the byte offset `at`.
@@ -46,7 +51,7 @@ impl Diagnostic {
 pub struct Text(File);
 
 impl Text {
-    /// Copies a text, decoding it with the detected encoding or else the `given` one.
+    /// Copies a text, through a [`Decoder`].
     ///
     /// # Errors
     /// The input can't be read or copied, or is not text in that encoding.
@@ -112,56 +117,71 @@ impl Text {
 
 /// Reads a text as UTF-8 without a byte-order mark, and with line feeds if it has only carriage
 /// returns.
-#[derive(Debug)]
 pub struct Decoder<R> {
     from: R,
-    given: Option<Encoding>,
-    charset: Option<Charset>,
-    undecoded: Vec<u8>,
+    /// `None` after the end of the text.
+    decoder: Option<encoding_rs::Decoder>,
+    is_at_start: bool,
     decoded: Cursor<String>,
     line: u64,
     has_only_cr: bool,
 }
 
+impl<R> fmt::Debug for Decoder<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Decoder").field("line", &self.line).finish_non_exhaustive()
+    }
+}
+
 impl<R: Read> Decoder<R> {
-    /// Decodes with the detected encoding, or else the `given` one.
-    pub const fn new(from: R, given: Option<Encoding>) -> Self {
+    /// Decodes as the text's byte order mark says, or else with the `given` encoding, or as UTF-8.
+    pub fn new(from: R, given: Option<Encoding>) -> Self {
+        let encoding = match given {
+            None => UTF_8,
+            Some(Encoding::Windows1252) => WINDOWS_1252,
+            Some(Encoding::Utf16Le) => UTF_16LE,
+            Some(Encoding::Utf16Be) => UTF_16BE,
+        };
         Self {
             from,
-            given,
-            charset: None,
-            undecoded: Vec::new(),
-            decoded: Cursor::new(String::new()),
+            decoder: Some(encoding.new_decoder()),
+            is_at_start: true,
+            decoded: Cursor::default(),
             line: 1,
             has_only_cr: false,
         }
     }
 
     fn next_chunk(&mut self) -> Result<Option<String>, Error> {
-        let bytes = &mut self.undecoded;
-        let is_last = self.from.by_ref().take(CHUNK).read_to_end(bytes)? == 0;
-        if bytes.is_empty() {
-            return Ok(None);
-        }
-        let charset = match self.charset {
-            Some(charset) => charset,
-            None => Charset::detect(bytes, self.given)?,
-        };
-        let charset = *self.charset.insert(charset.settle(bytes, is_last));
-        let mut text = String::new();
-        let Some(used) = charset.decode(bytes, is_last, &mut text) else {
-            let line = self.line + count_lines(text.as_bytes());
-            if let Charset::Utf16 { .. } = charset {
-                return Err(Error::InvalidUtf16 { line });
+        let Some(decoder) = &mut self.decoder else { return Ok(None) };
+        let mut bytes = Vec::new();
+        let is_last = self.from.by_ref().take(CHUNK).read_to_end(&mut bytes)? == 0;
+        let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+        let mut text = String::with_capacity(room.expect("a chunk is small"));
+        let (result, read) =
+            decoder.decode_to_string_without_replacement(&bytes, &mut text, is_last);
+        if std::mem::take(&mut self.is_at_start) {
+            binary::refuse_known(&bytes)?;
+            if starts_with_nul(text.as_bytes()) {
+                return Err(Error::UnmarkedUtf16);
             }
-            return Err(invalid_utf8(bytes, line, text.len()));
-        };
-        self.has_only_cr |= self.line == 1 && has_only_cr(text.as_bytes());
+            self.has_only_cr = has_only_cr(text.as_bytes());
+        }
         if self.has_only_cr {
             text = text.replace('\r', "\n");
         }
         self.line += count_lines(text.as_bytes());
-        bytes.drain(..used);
+        if result != DecoderResult::InputEmpty {
+            let line = self.line;
+            return Err(if decoder.encoding() == UTF_8 {
+                Error::InvalidUtf8 { line, excerpt: excerpt(&bytes, read.saturating_sub(1)) }
+            } else {
+                Error::InvalidUtf16 { line }
+            });
+        }
+        if is_last {
+            self.decoder = None;
+        }
         Ok(Some(text))
     }
 }
@@ -186,8 +206,14 @@ impl<R: Read> Read for Decoder<R> {
 /// # Errors
 /// The file is a workbook.
 pub fn needs_decoder(start: &[u8]) -> Result<bool, Error> {
-    let charset = Charset::detect(&mut start[..start.len().min(4)].to_vec(), None)?;
-    Ok(charset != Charset::Utf8 || has_only_cr(start))
+    binary::refuse_workbook(start)?;
+    let is_utf8 = encoding_rs::Encoding::for_bom(start).is_none_or(|(marked, _)| marked == UTF_8);
+    Ok(!is_utf8 || starts_with_nul(start) || has_only_cr(start))
+}
+
+/// UTF-16 that is read as UTF-8 is valid, but has a NUL beside each ASCII letter.
+fn starts_with_nul(text: &[u8]) -> bool {
+    matches!(text, [0, 1..=u8::MAX, ..] | [1..=u8::MAX, 0, ..])
 }
 
 /// Old Mac programs end lines with a lone CR; elsewhere CR is part of CRLF.
@@ -195,103 +221,13 @@ fn has_only_cr(start: &[u8]) -> bool {
     start.contains(&b'\r') && !start.contains(&b'\n')
 }
 
-/// A character encoding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Charset {
-    Utf8,
-    Utf16 {
-        is_big: bool,
-    },
-    /// Windows-1252 was given, but all text so far is ASCII, so it may yet turn out to be UTF-8.
-    Ascii,
-    Windows1252,
-}
-
-impl Charset {
-    /// Detects the encoding from the first bytes, and strips the byte-order mark, if any.
-    fn detect(bytes: &mut Vec<u8>, given: Option<Encoding>) -> Result<Self, Error> {
-        binary::refuse_known(bytes)?;
-        let (charset, mark) = match bytes[..] {
-            [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),
-            [0xff, 0xfe, ..] => (Self::Utf16 { is_big: false }, 2),
-            [0xfe, 0xff, ..] => (Self::Utf16 { is_big: true }, 2),
-            // UTF-16 without a byte-order mark: the text never starts with NUL, and usually starts
-            // with an ASCII letter.
-            [1..=u8::MAX, 0, ..] => (Self::Utf16 { is_big: false }, 0),
-            [0, 1..=u8::MAX, ..] => (Self::Utf16 { is_big: true }, 0),
-            [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-                return Err(Error::Workbook);
-            }
-            _ if given == Some(Encoding::Windows1252) => (Self::Ascii, 0),
-            _ => (Self::Utf8, 0),
-        };
-        bytes.drain(..mark);
-        Ok(charset)
-    }
-
-    /// Chooses between UTF-8 and Windows-1252 at the first bytes that differ in them.
-    fn settle(self, bytes: &[u8], is_last: bool) -> Self {
-        if self != Self::Ascii {
-            return self;
-        }
-        match self.decode(bytes, is_last, &mut String::new()) {
-            Some(used) if bytes[..used].is_ascii() => self,
-            Some(_) => Self::Utf8,
-            None => Self::Windows1252,
-        }
-    }
-
-    /// Decodes `bytes` into `text` and returns the number consumed: the last character may be
-    /// incomplete. Returns `None` if the bytes are invalid in this encoding.
-    fn decode(self, bytes: &[u8], is_last: bool, text: &mut String) -> Option<usize> {
-        match self {
-            Self::Utf8 | Self::Ascii => {
-                let (used, is_whole) = match from_utf8(bytes) {
-                    Ok(all) => (all.len(), true),
-                    Err(error) => (error.valid_up_to(), error.error_len().is_none() && !is_last),
-                };
-                text.push_str(from_utf8(&bytes[..used]).unwrap_or_default());
-                is_whole.then_some(used)
-            }
-            Self::Utf16 { is_big } => {
-                let read = if is_big { u16::from_be_bytes } else { u16::from_le_bytes };
-                let (pairs, rest) = bytes.as_chunks::<2>();
-                let mut units: Vec<u16> = pairs.iter().map(|pair| read(*pair)).collect();
-                if !is_last && units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
-                    units.pop();
-                }
-                text.push_str(&String::from_utf16(&units).ok()?);
-                (!is_last || rest.is_empty()).then_some(2 * units.len())
-            }
-            Self::Windows1252 => {
-                text.extend(bytes.iter().copied().map(windows_1252));
-                Some(bytes.len())
-            }
-        }
-    }
-}
-
-/// Decodes a byte of Windows-1252, which equals Latin-1 except for 0x80 to 0x9f.
-pub(crate) fn windows_1252(byte: u8) -> char {
-    const OTHERS: [char; 32] = [
-        '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž',
-        '\u{8f}', '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}',
-        'ž', 'Ÿ',
-    ];
-    match byte {
-        0x80..=0x9f => OTHERS[usize::from(byte - 0x80)],
-        _ => char::from(byte),
-    }
-}
-
-/// Returns an error that shows the text around the invalid UTF-8 at offset `at`.
-fn invalid_utf8(bytes: &[u8], line: u64, at: usize) -> Error {
+/// Returns the text around the invalid UTF-8 at offset `at`, as Windows-1252.
+fn excerpt(bytes: &[u8], at: usize) -> String {
     let (before, after) = bytes.split_at(at.min(bytes.len()));
     let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r' | 0);
     let begin = before.iter().rposition(is_end).map_or(0, |end| end + 1).max(at.max(20) - 20);
     let end = at + after.iter().take(20).position(is_end).unwrap_or(after.len().min(20));
-    let shown: String = bytes[begin..end].iter().copied().map(windows_1252).collect();
-    Error::InvalidUtf8 { line, excerpt: sanitize(&shown) }
+    sanitize(&WINDOWS_1252.decode_without_bom_handling(&bytes[begin..end]).0)
 }
 
 #[cfg(test)]
@@ -311,15 +247,18 @@ mod tests {
         let wide: Vec<u16> = text.encode_utf16().collect();
         let little: Vec<u8> = wide.iter().flat_map(|unit| unit.to_le_bytes()).collect();
         let big: Vec<u8> = wide.iter().flat_map(|unit| unit.to_be_bytes()).collect();
-        for (mark, bytes) in [
-            (&[][..], text.as_bytes()),
-            (&[0xef, 0xbb, 0xbf], text.as_bytes()),
-            (&[], &little),
-            (&[0xff, 0xfe], &little),
-            (&[], &big),
-            (&[0xfe, 0xff], &big),
+        for (mark, bytes, encoding) in [
+            (&[0xef, 0xbb, 0xbf][..], text.as_bytes(), None),
+            (&[0xff, 0xfe], &little, Some(Encoding::Utf16Le)),
+            (&[0xfe, 0xff], &big, Some(Encoding::Utf16Be)),
         ] {
-            assert!(copied(&[mark, bytes].concat(), None).unwrap() == text, "{mark:?}");
+            assert!(copied(bytes, encoding).unwrap() == text, "{encoding:?}");
+            for given in [None, Some(Encoding::Windows1252)] {
+                assert!(copied(&[mark, bytes].concat(), given).unwrap() == text, "{mark:?}");
+            }
+        }
+        for unmarked in [little, big] {
+            assert!(copied(&unmarked, None).unwrap_err().contains("--encoding utf-16le"));
         }
         assert_eq!(copied(b"a\rb\r", None).unwrap(), "a\nb\n");
         assert_eq!(copied(b"a\r\n\"b\rc\"\r\n", None).unwrap(), "a\r\n\"b\rc\"\r\n");
@@ -327,14 +266,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_utf_8_is_not_guessed_but_asked_for() {
+    fn invalid_utf_8_is_refused_with_its_line() {
         let bytes = b"key,value\nada,36\nZo\xeb,\x80 12\n";
         let wrong = copied(bytes, None).unwrap_err();
         assert!(wrong.contains("line 3") && wrong.contains("if `Zoë,€ 12` looks right"), "{wrong}");
         let found = copied(bytes, Some(Encoding::Windows1252)).unwrap();
         assert_eq!(found, "key,value\nada,36\nZoë,€ 12\n");
         let late = format!("{}Zoë", "x".repeat(CHUNK as usize - 3));
-        assert!(copied(late.as_bytes(), Some(Encoding::Windows1252)).unwrap() == late);
+        assert!(copied(late.as_bytes(), None).unwrap() == late);
         assert!(copied(b"PK\x03\x04", None).unwrap_err().contains("save the sheet"));
         assert!(copied(b"cut off \xc3", None).is_err());
         assert!(copied(b"\xff\xfea\0\n\0b", None).is_err());

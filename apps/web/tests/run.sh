@@ -7,7 +7,7 @@
 # With PICTURES=1, the tests write the manual's screenshots.
 set -euo pipefail
 if ! { command -v npm && command -v chromium && command -v firefox-esr firefox; } >/dev/null; then
-    "$(dirname "$0")/../../../testnet/checks/omit.sh" judges/web \
+    "$(dirname "$0")/../../../testkit/checks/omit.sh" judges/web \
         "npm, chromium and firefox are needed"
     exit 77
 fi

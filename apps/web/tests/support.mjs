@@ -27,7 +27,7 @@ process.on("exit", () => rmSync(scratch, { recursive: true, force: true, maxRetr
 
 /** Reports what a test leaves out. */
 export function omit(name, reason) {
-  execFileSync(join(root, "testnet/checks/omit.sh"), [name, reason]);
+  execFileSync(join(root, "testkit/checks/omit.sh"), [name, reason]);
 }
 
 /** Returns a new folder with these files. */

@@ -208,7 +208,7 @@ impl Pool {
     fn seal(&mut self, OpenBatch { commands, replies, expires }: OpenBatch<(Reply, Instant)>) {
         let id = self.next_id();
         let commands = Commands::read(&commands).expect("the batch was encoded locally");
-        self.insert(Source::Local, id, expires, &Item::Lot { id, expires, commands }.encode());
+        self.insert(Source::Local, id, expires, &Item::Batch { id, expires, commands }.encode());
         self.replies.insert(id, replies);
         self.unsent.push_back(id);
     }
@@ -267,7 +267,7 @@ impl Pool {
             if !is_new || !self.quota.fits(source, bytes.len(), validators) {
                 continue;
             }
-            if let Item::Lot { commands, .. } = item
+            if let Item::Batch { commands, .. } = item
                 && let Some(reason) = execution.refusal_of(commands)
             {
                 refusals.push(Refusal::new(id, execution.state().0, &reason));

@@ -168,7 +168,7 @@ impl<'a> Leader<'a> {
 fn state(id: &ReplicaId, finding: Option<&Finding>, leader: Leader<'_>) -> MemberState {
     match finding {
         None | Some(Finding::Down) => MemberState::Down,
-        Some(Finding::NoCopy | Finding::Namesake | Finding::Successor) => MemberState::NoCopy,
+        Some(Finding::NoCopy | Finding::NameConflict | Finding::Successor) => MemberState::NoCopy,
         Some(Finding::Copy { report: None, .. }) => MemberState::Stopped,
         Some(Finding::Copy { report: Some(report), .. }) => match report {
             _ if report.replica != *id => MemberState::NoCopy,

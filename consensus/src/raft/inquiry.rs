@@ -77,7 +77,7 @@ pub(super) enum Finding {
     /// The node has no copy of the group, or only a superseded group of the same name.
     NoCopy,
     /// The node has an unrelated group of the same name.
-    Namesake,
+    NameConflict,
     /// The node has a group that supersedes this one.
     Successor,
     /// The node has a copy of the group. `report` is `None` if the copy has not been opened.
@@ -132,7 +132,7 @@ impl Parties {
             Held::Other { predecessors, .. } if predecessors.contains(&secret.tombstone()) => {
                 Finding::Successor
             }
-            Held::Other { is_superseded: false, .. } => Finding::Namesake,
+            Held::Other { is_superseded: false, .. } => Finding::NameConflict,
             Held::Nothing | Held::Other { .. } | Held::Same { .. } => Finding::NoCopy,
         }
     }
@@ -266,7 +266,7 @@ pub(super) async fn ask(
     let may_write = node.may_write(&peer_id(&answerer));
     let conclude =
         |(group, answer): (&Invitation, Answer)| match parties.conclude(&group.secret, answer) {
-            Finding::Successor if !may_write => Finding::Namesake,
+            Finding::Successor if !may_write => Finding::NameConflict,
             finding => finding,
         };
     match answers {
@@ -341,7 +341,7 @@ mod tests {
         assert_eq!(replayed, Finding::NoCopy);
         let (answer, finding) = inquire(OTHER, &Succession::default());
         assert!(matches!(answer.0, Held::Other { .. }));
-        assert_eq!(finding, Finding::Namesake);
+        assert_eq!(finding, Finding::NameConflict);
     }
 
     #[test]
@@ -349,7 +349,7 @@ mod tests {
         let after =
             |secret: Secret| Succession { predecessors: vec![secret.tombstone()], successor: None };
         assert_eq!(inquire(OTHER, &after(SECRET)).1, Finding::Successor);
-        assert_eq!(inquire(OTHER, &after(Secret([9; 16]))).1, Finding::Namesake);
+        assert_eq!(inquire(OTHER, &after(Secret([9; 16]))).1, Finding::NameConflict);
         let superseded = Succession { predecessors: Vec::new(), successor: Some(key(4)) };
         assert_eq!(inquire(OTHER, &superseded).1, Finding::NoCopy);
     }

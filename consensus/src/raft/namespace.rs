@@ -67,12 +67,16 @@ impl Namespace {
     }
 
     /// Returns the other nodes that are in an unrelated instance of this name; see
-    /// [`namesakes`](super::namesakes).
+    /// [`name_conflicts`](super::name_conflicts).
     ///
     /// # Errors
     /// The name is invalid, or the node has stopped.
-    pub async fn namesakes(self, node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
-        super::namesakes(node, &self.group(name)?).await
+    pub async fn name_conflicts(
+        self,
+        node: &Node,
+        name: &str,
+    ) -> Result<Vec<PublicKey>, OpenError> {
+        super::name_conflicts(node, &self.group(name)?).await
     }
 
     /// Deletes a node's copy of an instance's main group; see [`forget`](super::forget).

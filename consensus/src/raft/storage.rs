@@ -50,7 +50,7 @@ pub const KEYSPACES: [&str; 2] = ["raft", "raft-rows"];
 pub(super) enum Format {
     /// The keyspaces hold everything.
     Plain = 1,
-    /// The journal may hold more. Releases that would ignore it refuse this version.
+    /// The journal may hold more.
     Journaled = 2,
 }
 

@@ -118,10 +118,10 @@ pub(super) async fn mesh_nodes(node: &Node) -> Result<BTreeSet<PublicKey>, OpenE
 ///
 /// # Errors
 /// The node has stopped.
-pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
+pub async fn name_conflicts(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
     let unknown =
         Invitation { secret: Secret(random_nonce()), name: name.to_owned(), contacts: Vec::new() };
     let found = ask_all(node, mesh_nodes(node).await?, &[unknown]).await?;
-    let found = found.into_iter().filter(|(_, findings)| findings[..] == [Finding::Namesake]);
+    let found = found.into_iter().filter(|(_, findings)| findings[..] == [Finding::NameConflict]);
     Ok(found.map(|(peer, _)| peer).collect())
 }

@@ -58,11 +58,11 @@ impl Listing {
     /// Checks a document that is being loaded, and warns if its name has another document too.
     pub(super) fn on_open(&self) -> Result<(), DocumentError> {
         self.check_present()?;
-        let namesakes = match self.record.is_stored(self.space.storage())? {
+        let name_conflicts = match self.record.is_stored(self.space.storage())? {
             true => names::lookup(&self.space, &self.record.name)?,
             false => names::search(&self.space, &self.record.name)?,
         };
-        let clashes = namesakes.iter().any(|other| other.collection() != self.collection);
+        let clashes = name_conflicts.iter().any(|other| other.collection() != self.collection);
         let mut names = self.space.document_names();
         names.set_clash(&self.record.name, clashes);
         names.in_use.insert(self.collection, self.record.clone());
@@ -71,8 +71,8 @@ impl Listing {
 
     /// Warns of another document of this name, which may have arrived since this one was loaded.
     pub(super) fn on_first_write(&self) {
-        let namesakes = names::lookup(&self.space, &self.record.name).unwrap_or_default();
-        if namesakes.iter().any(|other| other.collection() != self.collection) {
+        let name_conflicts = names::lookup(&self.space, &self.record.name).unwrap_or_default();
+        if name_conflicts.iter().any(|other| other.collection() != self.collection) {
             self.space.document_names().set_clash(&self.record.name, true);
         }
     }

@@ -119,7 +119,7 @@ impl Document {
     pub fn renew(&self) -> BoxFuture<'_, Result<Self, CopyError>> {
         Box::pin(async move {
             for _ in 0..MAX_TRIES {
-                let marks = self.mark_namesakes().await?;
+                let marks = self.mark_name_conflicts().await?;
                 let version = self.version().await?;
                 let read = self.view_at(version.clone(), Copy::exact).await?;
                 let mut copy = read.map_err(DocumentError::View)?;
@@ -130,7 +130,7 @@ impl Document {
                 // An empty document has had no edit that lists it.
                 next.create().await?;
                 if self.version().await.is_ok_and(|latest| latest == version) {
-                    next.replace_namesakes(marks).await?;
+                    next.replace_name_conflicts(marks).await?;
                     return Ok(next);
                 }
                 next.delete().await?;
@@ -150,7 +150,7 @@ impl Document {
     }
 
     /// Returns the marks of all generations. An interrupted renewal may have left several.
-    async fn mark_namesakes(&self) -> Result<Vec<(Record, Mark)>, DocumentError> {
+    async fn mark_name_conflicts(&self) -> Result<Vec<(Record, Mark)>, DocumentError> {
         let own = self.listing.record.clone();
         let marks = blocking(&self.space, move |space| {
             let all = names::lookup(space, &own.name)?.into_iter();
@@ -161,7 +161,7 @@ impl Document {
     }
 
     /// Moves those generations to the trash.
-    async fn replace_namesakes(&self, marks: Vec<(Record, Mark)>) -> Result<(), ChangeError> {
+    async fn replace_name_conflicts(&self, marks: Vec<(Record, Mark)>) -> Result<(), ChangeError> {
         let others: Vec<_> = marks.iter().map(|(record, _)| record.clone()).collect();
         if others.is_empty() {
             return Ok(());

@@ -81,7 +81,7 @@ pub(super) fn read(
     let rows = space.storage();
     let alive = map::find(of, key, rows)?;
     let Some(latest) = alive.elements(rows, space.feeds())?.pop() else { return Ok(None) };
-    let is_restated = store::has_restated(rows, &alive)?;
+    let is_rewritten = store::has_rewritten(rows, &alive)?;
     let writer = latest.entry.feed;
     let row = row_of(of, key);
     let verify = |byline: &Element| {
@@ -90,12 +90,12 @@ pub(super) fn read(
         let node = PublicKey::from_bytes(*node);
         // Otherwise it is left from an earlier write of an equal value.
         let is_same_write = node == writer.author && byline.time.wall() == latest.time.wall();
-        (is_same_write || is_restated).then_some(())?;
+        (is_same_write || is_rewritten).then_some(())?;
         let hash = signed(space, &row, &latest.value, guest);
         node.verify(&hash, &Signature::from_bytes(*signature)).ok()?;
         let guest = Some(str::from_utf8(guest).ok()?).filter(|name| !name.is_empty());
         Some(Author { node: peer_id(&node), guest: guest.map(Author::guest_name) })
     };
     let stated = map::get(&bylines_map(), &row, rows, space.feeds())?.iter().rev().find_map(verify);
-    Ok(stated.or((!is_restated).then(|| Author { node: peer_id(&writer.author), guest: None })))
+    Ok(stated.or((!is_rewritten).then(|| Author { node: peer_id(&writer.author), guest: None })))
 }

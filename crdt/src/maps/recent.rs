@@ -53,9 +53,9 @@ impl Space {
                 peers: replica.sync_peers().filter(|peer| peer.may_read).count(),
                 ..OwnFeeds::default()
             };
-            for feed in replica.book().catalog().of(&node) {
+            for feed in replica.store().catalog().of(&node) {
                 let length = replica.rows().get(&feed).map_or(0, |row| row.top());
-                let shape = replica.book().known(&feed).map(|known| known.feed().shape());
+                let shape = replica.store().known(&feed).map(|known| known.feed().shape());
                 own.lengths.insert(feed.incarnation, length);
                 if length == 0 || matches!(shape, Some(Shape::Pinned(_))) {
                     own.revoked.insert(feed.incarnation);

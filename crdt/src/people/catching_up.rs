@@ -73,7 +73,7 @@ impl Space {
         let mut idle_polls = 0;
         while let Ok((is_unlocking, is_readable)) = self
             .inspect(|replica| {
-                let store = replica.book();
+                let store = replica.store();
                 (store.is_unlocking(), store.stale().is_empty() && replica.is_synced())
             })
             .await

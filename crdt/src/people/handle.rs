@@ -266,7 +266,7 @@ impl People {
         others.retain(|other| other.profile.card.person() != known.profile.card.person());
         for space in spaces.iter().filter_map(|space| open.get(space)) {
             let is_own = space.visit(move |replica, _| {
-                replica.book().keys(None).next().is_some()
+                replica.store().keys(None).next().is_some()
                     || replica.access().grants(&me).any(|grant| grant.person.is_none())
             });
             if is_own.await == Some(false)

@@ -83,8 +83,8 @@ impl Status {
                 true => Some("keeper".to_owned()),
                 false => replica.role().map(|role| role.to_string()),
             },
-            is_compacting: replica.book().is_dropping()
-                || replica.book().rows().base().is_erasing(),
+            is_compacting: replica.store().is_dropping()
+                || replica.store().rows().base().is_erasing(),
             has_failed: replica.has_failed(),
         }
     }

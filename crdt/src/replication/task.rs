@@ -382,7 +382,7 @@ impl Driver {
         own: Vec<EntryId>,
     ) {
         let Some(open) = self.spaces.get(&space) else { return };
-        let feeds = open.replica.book().catalog().feeds();
+        let feeds = open.replica.store().catalog().feeds();
         let known = open.opened.feeds.len();
         open.opened.feeds.extend(feeds[known..].iter().map(|known| known.id()));
         let size = |(row, value): (&Vec<u8>, &Option<Vec<u8>>)| {

@@ -88,7 +88,7 @@ impl Space {
     fn read_footprint(&self) -> BoxFuture<'_, Result<Footprint, CompactError>> {
         Box::pin(async {
             let found = self.visit(|replica, _| {
-                let trashed = replica.book().trash().bytes();
+                let trashed = replica.store().trash().bytes();
                 (replica.survey(), replica.synced(), trashed, replica.uses_checkpoints())
             });
             let (mut survey, last, trashed, has_checkpoints) =
@@ -190,7 +190,7 @@ impl Space {
     }
 
     /// Surveys the space if that is due, and signs a checkpoint if that pays.
-    async fn tend_checkpoints(&self) -> Result<(), CompactError> {
+    async fn maintain_checkpoints(&self) -> Result<(), CompactError> {
         let is_due = self.visit(|replica, _| {
             let is_behind = replica.sync_peers().any(|peer| peer.is_ahead);
             let is_due = replica.needs_survey() && (replica.owns() || !is_behind);
@@ -225,17 +225,17 @@ impl Space {
 pub(super) fn start(driver: &Arc<DriverHandle>) {
     let node = driver.node.beside();
     let dropped = driver.dropped.clone();
-    let tending = tend(Arc::downgrade(driver), Arc::clone(&driver.unsurveyed));
+    let maintaining = maintain(Arc::downgrade(driver), Arc::clone(&driver.unsurveyed));
     driver.runtime.spawn_task(async move {
         tokio::select! {
-            () = tending => {}
+            () = maintaining => {}
             () = dropped.cancelled() => {}
             () = node.stopping() => {}
         }
     });
 }
 
-async fn tend(driver: Weak<DriverHandle>, unsurveyed: Arc<ChangedSpaces>) {
+async fn maintain(driver: Weak<DriverHandle>, unsurveyed: Arc<ChangedSpaces>) {
     loop {
         unsurveyed.wake.notified().await;
         tokio::time::sleep(PAUSE).await;
@@ -246,7 +246,7 @@ async fn tend(driver: Weak<DriverHandle>, unsurveyed: Arc<ChangedSpaces>) {
         };
         for opened in due {
             let space = Space::new(Arc::clone(&driver), opened);
-            if let Err(error) = space.tend_checkpoints().await {
+            if let Err(error) = space.maintain_checkpoints().await {
                 tracing::debug!(space = %space.id(), %error, "failed to make a checkpoint");
             }
         }

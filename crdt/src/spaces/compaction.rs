@@ -17,8 +17,8 @@ use crate::{
     replication::{Request, Space, WriteFailed, proto::replica::Input},
 };
 
-/// Approximate size of the entries that are restated in one commit.
-const RESTATED_BYTES: usize = 32 << 10;
+/// Approximate size of the entries that are rewritten in one commit.
+const REWRITTEN_BYTES: usize = 32 << 10;
 
 type Progress = Box<dyn FnMut(CompactProgress) + Send>;
 
@@ -122,7 +122,7 @@ impl Space {
                 let _ = self.attachments().empty_trash().await;
             }
             let writer = self.request(|space, reply| Request::Writer { space, reply }).await;
-            // If two nodes restate at once, removed keys can return.
+            // If two nodes rewrite at once, removed keys can return.
             let is_sole_owner = self.visit(|replica, _| replica.owns()).await == Some(true);
             let own = writer.flatten().map(|writer| writer.feed).filter(|_| is_sole_owner);
             let mut plan = self.plan_compaction(own, progress).await?;
@@ -134,7 +134,7 @@ impl Space {
                 }
             }
             if !is_dry_run && !plan.mixed.is_empty() {
-                self.restate(plan.mixed).await?;
+                self.rewrite(plan.mixed).await?;
                 // Only what is dead now may be discarded.
                 plan = self.plan_compaction(None, Box::new(|_| {})).await?;
             }
@@ -156,8 +156,8 @@ impl Space {
 
     /// Discards payloads, and has a checkpoint drop their headers if the space has those.
     async fn discard(&self, mut runs: BTreeMap<FeedId, Vec<Run>>) -> Result<(), CompactError> {
-        let found =
-            self.visit(|replica, _| (replica.uses_checkpoints(), replica.book().undiscarded_gap()));
+        let found = self
+            .visit(|replica, _| (replica.uses_checkpoints(), replica.store().undiscarded_gap()));
         let (uses_checkpoints, gap) = found.await.ok_or(CompactError::Closed)?;
         if runs.is_empty() {
             // What a checkpoint has dropped may still be in the files. Any discard erases it.
@@ -176,33 +176,33 @@ impl Space {
 
     async fn plan_compaction(
         &self,
-        restater: Option<FeedId>,
+        rewriter: Option<FeedId>,
         mut progress: Progress,
     ) -> Result<compact::Plan, CompactError> {
         let space = self.clone();
         let plan = move || {
             let snapshot = space.storage().snapshot(space.store().snapshot())?;
             let store = EntryStore::open(Overlay::new(snapshot))?;
-            compact::plan(&store, restater.as_ref(), |done, of| {
+            compact::plan(&store, rewriter.as_ref(), |done, of| {
                 progress(CompactProgress { done: done.as_number(), of: of.as_number() });
             })
         };
         Ok(aether_task::spawn_blocking(plan).await.map_err(|_| CompactError::Closed)??)
     }
 
-    /// Restates the live values of entries, a few at a time, so that other writes go on.
-    async fn restate(&self, mixed: Vec<(EntryId, usize)>) -> Result<(), WriteFailed> {
+    /// Rewrites the live values of entries, a few at a time, so that other writes go on.
+    async fn rewrite(&self, mixed: Vec<(EntryId, usize)>) -> Result<(), WriteFailed> {
         let mut mixed = mixed.into_iter();
         while mixed.len() > 0 {
             let mut entries = Vec::new();
             let mut bytes = 0;
-            while bytes < RESTATED_BYTES
+            while bytes < REWRITTEN_BYTES
                 && let Some((entry, len)) = mixed.next()
             {
                 entries.push(entry);
                 bytes += len;
             }
-            self.write(move |replica, now, token| replica.restate(now, token, &entries)).await?;
+            self.write(move |replica, now, token| replica.rewrite(now, token, &entries)).await?;
         }
         Ok(())
     }

@@ -56,7 +56,7 @@ impl Spaces {
         let reads_all = from.visit(move |replica, _| {
             let had_role = replica.own_role().or(replica.access().highest_grant(me)).is_some();
             let has_imported = !replica.genesis().is_private() && !replica.access().is_empty();
-            (had_role || has_imported) && replica.book().locked() == 0
+            (had_role || has_imported) && replica.store().locked() == 0
         });
         if reads_all.await != Some(true) || from.is_partitioned() {
             return Err(CopySpaceError::Incomplete);

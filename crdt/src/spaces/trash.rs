@@ -225,7 +225,7 @@ impl Trash {
     /// Waits until reads show an entry.
     async fn arrival(&self, entry: EntryId) {
         let is_missing = move |replica: &mut Replica<_>, _| {
-            let store = replica.book();
+            let store = replica.store();
             !matches!(store.position(&entry), Ok(Some(at)) if at <= replica.synced())
                 || !store.stale().is_empty()
                 || !replica.is_synced()

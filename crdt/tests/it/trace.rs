@@ -167,11 +167,11 @@ impl Node {
 
     /// Passes new entries to the document.
     fn read(&mut self) {
-        let rows = self.replica.book().rows();
+        let rows = self.replica.store().rows();
         let found: Vec<_> = store::changes(rows, &letter(), self.at).map(Result::unwrap).collect();
         for (at, local, tip) in found {
             self.at = at;
-            let entry = store::entry(self.replica.book().rows(), local, tip).unwrap().unwrap();
+            let entry = store::entry(self.replica.store().rows(), local, tip).unwrap().unwrap();
             let feed = entry.header().feed();
             for (_, op) in entry.payload().ops() {
                 let (slot, chunk) = read_op(op).unwrap();

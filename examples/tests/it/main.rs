@@ -26,9 +26,15 @@ use self::unit::{v1, v2};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
+fn example(name: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_example"));
+    command.env("EXAMPLE", name);
+    command
+}
+
 #[test]
 fn hello_says_hello() {
-    let output = Command::new(env!("CARGO_BIN_EXE_hello")).output().unwrap();
+    let output = example("hello").output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.trim_end().ends_with("says: hello, world"), "{text}");
@@ -36,7 +42,7 @@ fn hello_says_hello() {
 
 #[test]
 fn an_auction_is_won_by_the_highest_bid_at_the_second_price() {
-    let output = Command::new(env!("CARGO_BIN_EXE_auction")).output().unwrap();
+    let output = example("auction").output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(text.matches("the revealed bid does not match the sealed bid").count(), 3, "{text}");
@@ -45,7 +51,7 @@ fn an_auction_is_won_by_the_highest_bid_at_the_second_price() {
 
 #[test]
 fn a_shop_sells_its_stock_and_no_more() {
-    let output = Command::new(env!("CARGO_BIN_EXE_stock")).output().unwrap();
+    let output = example("stock").output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(output.stdout.ends_with(b"25 sold, 0 left\n"), "{output:?}");
 }
@@ -53,7 +59,7 @@ fn a_shop_sells_its_stock_and_no_more() {
 #[test]
 fn another_server_takes_over_a_job_and_no_run_repeats() {
     let start = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cron"));
+        let mut command = example("cron");
         command.args(["--local", "--every", "50"]).args(arguments);
         Person::starts(command)
     };
@@ -85,7 +91,7 @@ struct Person {
 
 impl Person {
     fn joins(name: &str, room: &str, seed: Option<&str>) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_chat"));
+        let mut command = example("chat");
         command.args(["--local", "--name", name, "--room", room]);
         command.args(seed.iter().flat_map(|seed| ["--seed", seed]));
         Self::starts(command)
@@ -158,7 +164,7 @@ fn two_people_chat() {
 #[test]
 fn a_pool_answers() {
     let pool = |args: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_pool"));
+        let mut command = example("pool");
         command.args(["--local", "--mesh", "a pool for a test"]).args(args);
         command
     };

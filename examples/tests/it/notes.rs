@@ -1,8 +1,8 @@
 //! Private notes outlive their only device.
 
-use std::{fs, process::Command};
+use std::fs;
 
-use crate::Person;
+use crate::{Person, example};
 
 /// Types a line, and returns the lines of the answer.
 fn ask(program: &mut Person, line: &str) -> Vec<String> {
@@ -16,7 +16,7 @@ fn ask(program: &mut Person, line: &str) -> Vec<String> {
 fn the_words_bring_notes_and_files_back_from_a_keeper() {
     let folder = tempfile::tempdir().unwrap();
     let start = |name: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_notes"));
+        let mut command = example("notes");
         command.current_dir(&folder).args([name, "--local"]);
         Person::starts(command)
     };

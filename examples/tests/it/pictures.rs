@@ -3,10 +3,9 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    process::Command,
 };
 
-use crate::{DEADLINE, Person};
+use crate::{DEADLINE, Person, example};
 
 /// Returns the head and the body of the response.
 fn get(link: &str) -> (String, Vec<u8>) {
@@ -24,7 +23,7 @@ fn get(link: &str) -> (String, Vec<u8>) {
 fn a_picture_is_resized_once_and_only_for_signed_links() {
     let folder = tempfile::tempdir().unwrap();
     image::RgbImage::new(400, 100).save(folder.path().join("wide.png")).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_pictures"));
+    let mut command = example("pictures");
     command.arg(folder.path());
     let program = Person::starts(command);
     let links = [(); 3].map(|()| program.sees(|line| line.starts_with("http://")));

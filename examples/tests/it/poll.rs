@@ -6,12 +6,12 @@ use std::{
     process::Command,
 };
 
-use crate::Person;
+use crate::{Person, example};
 
 const COUNTERS: usize = 4;
 
 fn poll(data: Option<&Path>, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_poll"));
+    let mut command = example("poll");
     command.args(["--local", "--mesh", "a poll for a test"]).args(arguments);
     if let Some(data) = data {
         command.arg("--data").arg(data);

@@ -4,20 +4,19 @@ use std::{
     fs,
     io::{Read as _, Write as _},
     net::TcpStream,
-    process::Command,
 };
 
-use crate::{DEADLINE, Person};
+use crate::{DEADLINE, Person, example};
 
 fn start(program: &str, arguments: &[&str]) -> Person {
-    let mut command = Command::new(program);
+    let mut command = example(program);
     command.args(arguments);
     Person::starts(command)
 }
 
 #[test]
 fn thumbnails_are_made_though_a_worker_is_killed() {
-    let (program, folder) = (env!("CARGO_BIN_EXE_thumbnails"), tempfile::tempdir().unwrap());
+    let (program, folder) = ("thumbnails", tempfile::tempdir().unwrap());
     let path = |name: &str| folder.path().join(name).display().to_string();
     let [wide, tall, text, small] = ["wide.jpg", "tall.png", "text.jpg", "small"].map(path);
     image::RgbImage::new(512, 256).save(&wide).unwrap();
@@ -37,9 +36,7 @@ fn thumbnails_are_made_though_a_worker_is_killed() {
 fn each_order_is_charged_once_through_kills() {
     let folder = tempfile::tempdir().unwrap();
     let [data, bank] = ["data", "bank"].map(|name| folder.path().join(name).display().to_string());
-    let run = || {
-        start(env!("CARGO_BIN_EXE_orders"), &["--data", &data, "--bank", &bank, "--orders", "20"])
-    };
+    let run = || start("orders", &["--data", &data, "--bank", &bank, "--orders", "20"]);
     for _ in 0..3 {
         run().sees(|line| line.starts_with("order"));
     }
@@ -64,7 +61,7 @@ fn order(address: &str, number: u32) -> String {
 
 #[test]
 fn a_shop_goes_on_without_its_first_server() {
-    let program = env!("CARGO_BIN_EXE_shop");
+    let program = "shop";
     let first = start(program, &["--local"]);
     let line = first.sees(|line| line.starts_with("others"));
     let join: Vec<&str> = line.split(' ').skip(1).chain(["--local"]).collect();

@@ -4,15 +4,14 @@ use std::{
     collections::BTreeSet,
     io::{Read as _, Write as _},
     net::TcpStream,
-    process::Command,
     thread,
 };
 
-use crate::{DEADLINE, Person};
+use crate::{DEADLINE, Person, example};
 
 /// Starts a server, and returns it with its address and its ticket.
 fn starts(arguments: &[&str]) -> (Person, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_report"));
+    let mut command = example("report");
     let program = Person::starts({
         command.args(arguments);
         command

@@ -1,8 +1,8 @@
-use std::process::Command;
+use crate::example;
 
 #[test]
 fn an_open_door_raises_the_alarm_and_a_spike_does_not() {
-    let output = Command::new(env!("CARGO_BIN_EXE_sensors")).output().unwrap();
+    let output = example("sensors").output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
     let alarm = r#"12:04:00Z","subject":"freezers.fish","count":6,"mean":-7.000000,"max":-7}"#;

@@ -4,12 +4,11 @@ use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
     path::Path,
-    process::Command,
     thread,
     time::Duration,
 };
 
-use crate::{DEADLINE, Person};
+use crate::{DEADLINE, Person, example};
 
 /// A server of the site.
 struct Server {
@@ -20,7 +19,7 @@ struct Server {
 
 impl Server {
     fn starts(data: &Path, start: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_sessions"));
+        let mut command = example("sessions");
         command.args(["--local", "--mesh", "a site for a test", "--data"]).arg(data).args(start);
         let program = Person::starts(command);
         let after = |prefix: &str| {

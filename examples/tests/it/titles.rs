@@ -10,10 +10,10 @@ use std::{
     time::Duration,
 };
 
-use crate::Person;
+use crate::{Person, example};
 
 fn titles(folder: &Path, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_titles"));
+    let mut command = example("titles");
     command.current_dir(folder).args(line.split_whitespace());
     command
 }
@@ -48,7 +48,7 @@ fn a_ledger_is_founded_used_and_upgraded() {
     let folder = folder.path();
     let [_, bo] = ["key ada.key", "key bo.key"].map(|line| run(folder, line).unwrap());
     let start = |number: usize, ticket: Option<&str>| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_titles-node"));
+        let mut command = example("titles-node");
         command.current_dir(folder).args([&format!("n{number}"), "127.0.0.1:0"]).args(ticket);
         Person::starts(command)
     };
@@ -86,7 +86,7 @@ fn a_ledger_is_founded_used_and_upgraded() {
 #[test]
 fn the_code_in_the_guide_is_that_of_the_example() {
     let words = |text: &str| text.replace("pub(crate)", "").split_whitespace().collect::<String>();
-    let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/titles")).unwrap();
+    let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../src/titles")).unwrap();
     let source: String =
         files.map(|file| words(&fs::read_to_string(file.unwrap().path()).unwrap())).collect();
     let blocks = include_str!("../../../docs/guides/own-ledger.md").split("```");

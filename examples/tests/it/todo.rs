@@ -1,12 +1,12 @@
 //! Two people editing one list, offline and connected.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
-use crate::Person;
+use crate::{Person, example};
 
 /// Starts the program with the given subcommand.
 fn at(data: &Path, start: &[&str]) -> Person {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_todo"));
+    let mut command = example("todo");
     command.args(["--local", "--mesh", "a list for a test", "--data"]).arg(data).args(start);
     Person::starts(command)
 }

@@ -9,7 +9,7 @@ set -eu
 
 suitable='const [a, b] = process.versions.node.split("."); process.exit(a > 20 || (a == 20 && b >= 19) ? 0 : 1)'
 if ! command -v npm >/dev/null || ! node -e "$suitable" 2>/dev/null; then
-    "$(dirname "$0")/../../../testnet/checks/omit.sh" judges/interop \
+    "$(dirname "$0")/../../../testkit/checks/omit.sh" judges/interop \
         "Node.js 20.19 or later with npm is needed"
     exit 77
 fi

@@ -33,6 +33,7 @@ mod export;
 mod folder;
 mod index;
 mod keeping;
+mod migrations;
 mod new_blob;
 mod pins;
 mod policy;

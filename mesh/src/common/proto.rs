@@ -3,3 +3,4 @@
 pub mod budget;
 pub(crate) mod frame_kind;
 pub(crate) mod gossip;
+pub(crate) mod rate;

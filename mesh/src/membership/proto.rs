@@ -313,7 +313,7 @@ impl Roster {
 
     fn leave(&mut self) {
         self.revise_card(true, self.card.profile.clone());
-        let farewell = Update::Card(self.card.clone());
+        let leave_message = Update::Card(self.card.clone());
         let connected: Vec<PublicKey> = self.connected.iter().copied().collect();
         let others = self.members.keys().filter(|key| !self.connected.contains(key));
         let others = others.filter(|_| !self.is_crowded());
@@ -323,7 +323,7 @@ impl Roster {
         // Notify as many peers as one gossip round would. They pass the news on to the other
         // members.
         for to in peers.into_iter().take(16) {
-            let message = Message::Hello { updates: vec![farewell.clone()] };
+            let message = Message::Hello { updates: vec![leave_message.clone()] };
             self.outputs.push_back(Output::Send { to, message });
         }
     }

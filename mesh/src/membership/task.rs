@@ -187,12 +187,12 @@ impl RosterDriver {
                 let _ = self.events.send(MemberEvent::Updated(peer_id(&card.peer())));
                 effects.push_card(card);
             }
-            roster::Output::Left { peer, farewell } => {
-                effects.events.push(ServicesEvent::MemberLeft { peer, farewell });
-                effects.changes.push(RosterChange::Left { peer, farewell });
+            roster::Output::Left { peer, is_graceful } => {
+                effects.events.push(ServicesEvent::MemberLeft { peer, is_graceful });
+                effects.changes.push(RosterChange::Left { peer, is_graceful });
                 let peer = peer_id(&peer);
-                tracing::info!(%peer, farewell, "member left or failed");
-                let event = match farewell {
+                tracing::info!(%peer, is_graceful, "member left or failed");
+                let event = match is_graceful {
                     true => MemberEvent::Left(peer),
                     false => MemberEvent::Failed(peer),
                 };

@@ -87,8 +87,8 @@ pub(crate) fn identify_protocol(mesh: &MeshId) -> String {
     format!("/aether/{}", mesh.short())
 }
 
-/// Nodes of all releases drop a peer that announces another mesh, so a relay for any mesh has a
-/// prefix of its own. Its fellow members know it by its link protocol.
+/// Nodes drop a peer that announces another mesh, so a relay for any mesh has a prefix of its own.
+/// Its fellow members know it by its link protocol.
 fn own_identify_protocol(config: &Config) -> String {
     let mesh = config.genesis.mesh_id();
     match config.relay.any_mesh {

@@ -64,7 +64,7 @@ impl Storage {
             mark(blobs.path());
         }
         pubsub::remove_leftovers(&blobs);
-        if let Err(error) = blobs.keep_earlier() {
+        if let Err(error) = blobs.migrate() {
             tracing::warn!(%error, "failed to save the pins of earlier blobs: a restart retries");
         }
         let mesh = (!is_closed).then(|| choose_mesh(config, &store)).transpose()?;

@@ -184,7 +184,7 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
             || self.members.contains_key(peer)
     }
 
-    /// Whether a former member is out of reach, without having said farewell.
+    /// Whether a former member is out of reach, without having announced its leaving.
     pub fn is_lost(&self, peer: &P) -> bool {
         !self.is_in_reach(peer) && !self.healer.has_left(peer)
     }
@@ -212,11 +212,11 @@ impl<P: Copy + Ord, A: Clone + Ord> Planner<P, A> {
     }
 
     /// Records that a member has left the roster.
-    pub fn on_left(&mut self, peer: P, farewell: bool) {
+    pub fn on_left(&mut self, peer: P, is_graceful: bool) {
         self.is_stale = true;
         self.members.remove(&peer);
-        if farewell {
-            self.healer.on_farewell(peer);
+        if is_graceful {
+            self.healer.on_leave_message(peer);
         }
     }
 

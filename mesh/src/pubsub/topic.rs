@@ -224,10 +224,7 @@ impl<T> Topic<T> {
     /// Sends the [current](traces::current) trace context, if it is sampled, with each message
     /// published through this handle. Subscribers find it in [`Subscription::trace`].
     ///
-    /// The context is 36 bytes of CBOR tags. A subscriber of a release that has no
-    /// `Subscription::trace` skips them in front of strings, numbers, sequences, structs and plain
-    /// enums. It fails to decode `None`, and types that take any value, such as `serde_json::Value`
-    /// or an enum with `#[serde(tag)]` or `#[serde(untagged)]`: upgrade such subscribers first.
+    /// The context is 36 bytes of CBOR tags.
     #[must_use]
     pub fn traced(mut self) -> Self {
         self.is_traced = true;

@@ -23,7 +23,7 @@ use super::{
     },
     service::{Endpoint, Service},
 };
-use crate::requests::RequestSeries;
+use crate::{common::proto::rate::TokenBucket, requests::RequestSeries};
 
 /// Bytes reserved per item stream: see [`crate::proto::service::session::server::Config`].
 const STREAM_QUOTA: usize = 128 * 1024;
@@ -56,16 +56,9 @@ pub(super) struct Instance {
     start_sum: AtomicU64,
     /// The smoothed handler duration, in microseconds.
     latency: AtomicU64,
-    rates: Mutex<BTreeMap<PeerId, Bucket>>,
+    rates: Mutex<BTreeMap<PeerId, TokenBucket>>,
     is_healthy: AtomicBool,
     is_draining: AtomicBool,
-}
-
-/// A peer's token bucket, refilled at the service's rate.
-#[derive(Clone, Copy, Debug)]
-struct Bucket {
-    calls: f64,
-    at: Time,
 }
 
 /// A permit for one call, released on drop.
@@ -248,27 +241,18 @@ impl Instance {
     fn take_token(&self, now: Time, caller: PeerId) -> Result<(), Duration> {
         let Some(rate) = self.service.rate.map(f64::from) else { return Ok(()) };
         let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
-        let full = Bucket { calls: rate, at: now };
         if rates.len() >= MAX_RATES && !rates.contains_key(&caller) {
-            rates.retain(|_, bucket| bucket.refilled(now, rate).calls < rate);
+            rates.retain(|_, bucket| bucket.refill(now, rate, rate) < rate);
             if rates.len() >= MAX_RATES {
                 return Err(RETRY_AFTER.1);
             }
         }
-        let bucket = rates.entry(caller).or_insert(full);
-        *bucket = bucket.refilled(now, rate);
-        if bucket.calls < 1.0 {
-            return Err(Duration::from_secs_f64((1.0 - bucket.calls) / rate));
+        let bucket = rates.entry(caller).or_insert(TokenBucket::full(rate, now));
+        if bucket.refill(now, rate, rate) < 1.0 {
+            return Err(Duration::from_secs_f64((1.0 - bucket.tokens) / rate));
         }
-        bucket.calls -= 1.0;
+        bucket.tokens -= 1.0;
         Ok(())
-    }
-}
-
-impl Bucket {
-    fn refilled(self, now: Time, rate: f64) -> Self {
-        let calls = self.calls + now.since(self.at).as_secs_f64() * rate;
-        Self { calls: calls.min(rate), at: now }
     }
 }
 

@@ -87,7 +87,7 @@ pub(crate) enum ServicesEvent {
     },
     MemberLeft {
         peer: PublicKey,
-        farewell: bool,
+        is_graceful: bool,
     },
     /// Some nodes may lack this node's announcement.
     Missed,
@@ -401,7 +401,9 @@ impl ServicesDriver {
             ServicesEvent::Member { peer, incarnation } => {
                 Event::Member { peer, life: incarnation }
             }
-            ServicesEvent::MemberLeft { peer, farewell } => Event::MemberLeft { peer, farewell },
+            ServicesEvent::MemberLeft { peer, is_graceful } => {
+                Event::MemberLeft { peer, is_graceful }
+            }
         });
     }
 

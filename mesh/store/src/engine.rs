@@ -21,6 +21,7 @@ use crate::{
     OpenError, Options,
     folder::Folder,
     journal::{self, progress::Progress, recovery::Whole},
+    migrations::migrate,
     synced::Synced,
 };
 
@@ -30,7 +31,7 @@ const MAX_JOURNALS: u64 = 128 << 20;
 /// The folder in which the engine keeps one subfolder per keyspace, named by keyspace number.
 pub(crate) const KEYSPACES: &str = "keyspaces";
 /// Number of the keyspace that lists the others and their settings.
-const META_KEYSPACE: u64 = 0;
+pub(crate) const META_KEYSPACE: u64 = 0;
 /// The file in a keyspace's folder that begins with the number of its manifest.
 pub(crate) const CURRENT: &str = "current";
 
@@ -39,7 +40,7 @@ pub(crate) const CURRENT: &str = "current";
 const TOO_MANY_FILES: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
 
 /// Thresholds for table count and table size, so high that the engine never compacts.
-const NEVER_COMPACT: (u8, u64) = (u8::MAX, 1 << 50);
+pub(crate) const NEVER_COMPACT: (u8, u64) = (u8::MAX, 1 << 50);
 
 /// A newly opened engine, its position, and the number of bytes truncated from its journals.
 pub(crate) type Opened = (fjall::Database, Progress, u64);
@@ -166,55 +167,20 @@ pub(crate) fn is_lack_of_resources(error: &io::Error) -> bool {
         .is_some_and(|code| TOO_MANY_FILES.contains(&code) || kinds.contains(&error.kind()))
 }
 
-fn keyspace_path(engine: &Path, number: u64) -> PathBuf {
+pub(crate) fn keyspace_path(engine: &Path, number: u64) -> PathBuf {
     engine.join(KEYSPACES).join(number.to_string())
 }
 
 /// Opens the engine's metadata keyspace. Each keyspace has a row with the key `n` + number, and
 /// each of its settings has a row with the key `c` + number + setting name.
-fn open_meta(engine: &Path, seqno: &SequenceNumberCounter) -> lsm_tree::Result<AnyTree> {
+pub(crate) fn open_meta(engine: &Path, seqno: &SequenceNumberCounter) -> lsm_tree::Result<AnyTree> {
     lsm_tree::Config::new(keyspace_path(engine, META_KEYSPACE), seqno.clone(), seqno.clone()).open()
 }
 
-fn keyspace_numbers(meta: &AnyTree) -> lsm_tree::Result<Vec<u64>> {
+pub(crate) fn keyspace_numbers(meta: &AnyTree) -> lsm_tree::Result<Vec<u64>> {
     let number = |key: &[u8]| key[1..].try_into().map_err(|_| lsm_tree::Error::Unrecoverable);
     let keys = meta.prefix("n", SeqNo::MAX, None).map(|row| row.key());
     keys.map(|key| number(&key?).map(u64::from_be_bytes)).collect()
-}
-
-/// Migrates keyspaces from older releases to the settings in [`layout`], under which the store, not
-/// the engine, schedules flushes and compactions. The engine reads these settings only on open.
-fn migrate(engine: &Path) -> fjall::Result<()> {
-    if !keyspace_path(engine, META_KEYSPACE).try_exists()? {
-        return Ok(());
-    }
-    let (tables, bytes) = NEVER_COMPACT;
-    let rules = [
-        ("leveled_l0_threshold", tables.to_le_bytes().to_vec()),
-        ("leveled_target_size", bytes.to_le_bytes().to_vec()),
-        ("max_memtable_size", u64::MAX.to_le_bytes().to_vec()),
-    ];
-    let numbers = SequenceNumberCounter::default();
-    let meta = open_meta(engine, &numbers)?;
-    let mut changes = Vec::new();
-    for number in keyspace_numbers(&meta)? {
-        for (name, value) in &rules {
-            let key = [b"c", &number.to_be_bytes()[..], name.as_bytes()].concat();
-            if meta.get(&key, SeqNo::MAX)?.as_deref() != Some(value) {
-                changes.push((key, value));
-            }
-        }
-    }
-    if changes.is_empty() {
-        return Ok(());
-    }
-    // The row with the highest sequence number wins.
-    numbers.fetch_max(meta.get_highest_seqno().map_or(0, |newest| newest + 1));
-    let mut all = meta.ingestion()?;
-    for (key, value) in changes {
-        all.write(key, &value[..])?;
-    }
-    Ok(all.finish()?)
 }
 
 #[cfg(test)]

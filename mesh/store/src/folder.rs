@@ -34,9 +34,8 @@ pub(crate) const CLOSED: &str = "CLOSED";
 const STRAYS: &str = "strays";
 pub(crate) const ENGINE: &str = "engine";
 pub(crate) const LOGS: &str = "logs";
-/// The current format version. In version 1 the engine scheduled flushes and compactions, so a
-/// release that relies on that must not open version 2. [`engine`](crate::engine) migrates folders
-/// from version 1.
+/// The current format version. In version 1 the engine scheduled flushes and compactions. Such a
+/// folder is [migrated](crate::migrations).
 const VERSION: u32 = 2;
 
 /// The state of a folder, according to its format file.

@@ -90,6 +90,7 @@ mod journal;
 mod log;
 mod low_priority;
 mod marker;
+mod migrations;
 mod queue;
 mod read;
 mod recovery;

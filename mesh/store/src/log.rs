@@ -345,8 +345,8 @@ pub(crate) struct LogFile {
     dirty: bool,
 }
 
-/// The extension of a log's [`Note`], which also shows that the log has existed. Releases that keep
-/// no notes empty this file when they open the log.
+/// The extension of a log's [`Note`], which also shows that the log has existed. In a stored
+/// folder the file may be empty.
 pub(crate) const MARKER: &str = "kept";
 
 /// Returns the logs that have been deleted, for example by a job that cleans up `*.log` files.

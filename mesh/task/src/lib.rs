@@ -3,6 +3,15 @@
 //! Tokio compiles that code again for each type of future or closure, and for each scheduler. The
 //! functions and types here box the work and its result first, which costs up to two allocations
 //! for a task. Otherwise they behave like Tokio's of the same names.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), tokio::task::JoinError> {
+//! let task = aether_task::spawn(async { 6 * 7 });
+//! assert_eq!(task.await?, 42);
+//! # Ok(())
+//! # }
+//! ```
 
 mod set;
 #[cfg(test)]

@@ -89,7 +89,7 @@ async fn shutdown_waits_for_a_slow_reader_to_acknowledge_but_not_for_ever() {
     soon("a reader", topic.wait_for_neighbours(1)).await;
     reader.simulate_latency(Duration::from_secs(60));
     topic.publish(&1).await.unwrap();
-    // The farewell alone would keep the node for one second.
+    // The leave message alone would keep the node for one second.
     let early = tokio::time::timeout(Duration::from_millis(1500), author.shutdown()).await;
     assert!(early.is_err(), "stopped while the message was on its way");
     soon("the shutdown", author.shutdown()).await;
@@ -107,19 +107,19 @@ async fn the_last_handle_stops_the_node() {
     drop(second);
     assert!(topic.subscribe().await.is_ok(), "a topic keeps its node");
     drop(topic);
-    assert_eq!(soon("the farewell", events.next()).await, Some(MemberEvent::Left(gone)));
+    assert_eq!(soon("the leave message", events.next()).await, Some(MemberEvent::Left(gone)));
     first.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_farewell_is_reported_at_once() {
-    let mut nodes = nodes("farewell", 3).await;
+async fn a_leave_message_is_reported_at_once() {
+    let mut nodes = nodes("leave message", 3).await;
     all_know_all(&nodes).await;
     let leaving = nodes.pop().unwrap();
     let (id, mut events) = (leaving.id(), nodes[0].member_events());
     leaving.shutdown().await;
     loop {
-        match soon("the farewell", events.next()).await {
+        match soon("the leave message", events.next()).await {
             Some(MemberEvent::Left(peer)) if peer == id => break,
             Some(MemberEvent::Updated(_) | MemberEvent::Joined(_)) => {}
             event => panic!("{event:?}"),

@@ -16,7 +16,7 @@ const HEALING_TIME: u32 = 90;
 /// What a node may hold at rest, and send each second.
 const MAX_CONNECTIONS: usize = 24;
 const MAX_IDLE_BYTES: u64 = 420;
-/// What one member's join, farewell or failure may cost each node. That doesn't cover the new
+/// What one member's join, leave message or failure may cost each node. That doesn't cover the new
 /// connections, which cost the same in all.
 const MAX_NEWS_BYTES: u64 = 2500;
 const MAX_RELINKING_BYTES: u64 = 350_000;
@@ -68,7 +68,7 @@ fn costs_stay_bounded(nodes: usize) {
     type Change = fn(&mut Network, Host);
     let changes: [(&str, Host, Change); 4] = [
         ("a join", nodes, Network::start),
-        ("a farewell", 1, Network::leave),
+        ("a leave message", 1, Network::leave),
         ("a kill", 2, Network::kill),
         ("a freeze", 3, |network, host| network.machines[host].is_frozen = true),
     ];

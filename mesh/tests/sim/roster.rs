@@ -128,8 +128,8 @@ impl Subject for Members {
             Output::Joined(_) => effects.sometimes("member joined"),
             Output::Refuted => effects.sometimes("suspicion refuted"),
             Output::Updated(_) => effects.sometimes("card updated"),
-            Output::Left { peer, farewell } => {
-                effects.observe(Event::Left(self.ids[&peer], farewell));
+            Output::Left { peer, is_graceful } => {
+                effects.observe(Event::Left(self.ids[&peer], is_graceful));
             }
             Output::Forged { from } => effects.observe(Event::Forged(self.ids[&from])),
         }
@@ -172,7 +172,7 @@ fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Members>, Members
     let members = Members::new(&scenario, liar);
     let mut world = World::new(run, scenario, members.clone());
     let subject = members.clone();
-    world.invariant("nobody is forged, and nobody made to say farewell", move |world| {
+    world.invariant("nobody is forged, and nobody made to announce its leaving", move |world| {
         subject.is_genuine(world)
     });
     (world, members)
@@ -193,10 +193,10 @@ impl Members {
                 Event::Forged(_) => world.sometimes("forged card refused"),
                 Event::Left(_, false) => world.sometimes("member removed"),
                 Event::Left(peer, true) => {
-                    world.sometimes("member said farewell");
+                    world.sometimes("member announced its leaving");
                     let left = world.node(*peer).and_then(Node::honest);
                     if left.is_some_and(|roster| !roster.card().is_leaving()) {
-                        return Err(format!("{node} believes that {peer} said farewell"));
+                        return Err(format!("{node} believes that {peer} announced its leaving"));
                     }
                 }
             }
@@ -286,7 +286,7 @@ fn hostile() {
         "card updated",
         "forged card refused",
         "member removed",
-        "member said farewell",
+        "member announced its leaving",
         "node in doubt of itself",
         "suspicion refuted",
     ];

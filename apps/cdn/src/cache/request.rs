@@ -40,9 +40,8 @@ pub(crate) struct Lookup {
     pub(crate) flight: FlightId,
     /// The byte range of a slice, if the head is already known.
     pub(crate) slice: Option<Range<u64>>,
-    /// The request's partition. `None` if the lookup comes from an earlier release.
-    #[cfg_attr(feature = "mesh", serde(default))]
-    pub(crate) partition: Option<u64>,
+    /// The request's partition.
+    pub(crate) partition: u64,
     /// When the response that is to be replaced was born. Only a younger copy helps: caches would
     /// otherwise hand a stale response round for ever, each to those that wait for it.
     #[cfg_attr(feature = "mesh", serde(skip))]
@@ -151,10 +150,7 @@ impl KeyedRequest {
             spelling: lookup.spelling.as_deref().map(Into::into),
             base: lookup.base.as_deref().map(Into::into),
             audience: Audience::asking(&parts.headers),
-            placement: Placement {
-                partition: lookup.partition.unwrap_or_default(),
-                ..Placement::default()
-            },
+            placement: Placement { partition: lookup.partition, ..Placement::default() },
             cache_id: None,
             takes_trailers: false,
             parts,
@@ -164,7 +160,7 @@ impl KeyedRequest {
     pub(super) fn lookup(&self, flight: FlightId, slice: Option<Range<u64>>) -> Lookup {
         let [spelling, base] =
             [&self.spelling, &self.base].map(|text| text.as_deref().map(Into::into));
-        let partition = Some(self.placement.partition);
+        let partition = self.placement.partition;
         Lookup {
             key: self.keys.address.to_string(),
             spelling,

@@ -87,7 +87,6 @@ impl EdgeCache {
             stored.policy.state(now) == State::Fresh || stored.is_arriving(now)
         };
         let Some(stored) = req.find(known) else {
-            // Claims don't tell hosts apart while an edge of an earlier release is there.
             let has_others = known.iter().any(is_fresh) || known.is_empty() && !has_waited;
             return if has_others { Offer::Other } else { Offer::Stale };
         };

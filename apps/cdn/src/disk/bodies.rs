@@ -29,7 +29,7 @@ const MAX_THREADS: usize = 16;
 pub(super) struct Bodies {
     /// The cache's own blob store. Without one, large bodies stay in memory.
     own: Option<BlobStore>,
-    /// The node's blob store, where earlier releases kept the bodies.
+    /// The node's blob store, in which rows of the first format have their bodies.
     earlier: Option<BlobStore>,
     /// The number of rows and readers of each body.
     uses: Mutex<BTreeMap<BlobId, usize>>,

@@ -12,7 +12,7 @@ use crate::{
     body::{Failure, SharedBody},
     clock::generation,
     migrations, purge,
-    rules::{control::CDN_CONTROL, freshness::Policy, storing::Audience},
+    rules::{freshness::Policy, storing::Audience},
     store::{Slices, Stored},
     wire::{decode_fields, encode_fields},
 };
@@ -26,7 +26,7 @@ pub(super) struct Record {
     status: u16,
     fields: Vec<(String, Value)>,
     selection: Vec<(String, Value)>,
-    /// The path as the client sent it. Absent in rows written by earlier releases.
+    /// The path as the client sent it.
     #[serde(default)]
     spelling: Option<String>,
     #[serde(default)]
@@ -37,7 +37,7 @@ pub(super) struct Record {
     slices: Option<Slices>,
     #[serde(default)]
     audience: Option<Audience>,
-    /// Absent in rows of the releases in which a rule overrode what the origin called private.
+    /// This and the other optional fields are absent in rows that need a [migration](migrations).
     #[serde(default)]
     partition: Option<u64>,
     policy: Policy,
@@ -123,7 +123,7 @@ impl Record {
         Some((name.parse().ok()?, self.len))
     }
 
-    /// Returns the tags. Earlier releases listed only the first of those in the headers.
+    /// Returns the tags. A row that [lists only some](migrations::MAX_TAGS) has all in its headers.
     pub(super) fn into_tags(mut self) -> Vec<String> {
         if self.tags.len() == migrations::MAX_TAGS
             && let Ok(fields) = decode_fields(self.fields)
@@ -140,16 +140,9 @@ impl Record {
         has_room: bool,
     ) -> Result<Stored, Failure> {
         let fields = decode_fields(self.fields)?;
-        if self.partition.is_none() && fields.contains_key(CDN_CONTROL) {
-            return Err(
-                "the response was cached by an earlier release's rule and may be private".into()
-            );
-        }
-        let audience = match self.audience {
-            Some(audience) => audience,
-            None => migrations::audience(&fields, &self.policy)
-                .ok_or("the response was cached by an earlier release and may be private")?,
-        };
+        let audience =
+            migrations::audience(self.audience, self.partition, &fields, &self.policy)
+                .ok_or("the cached response doesn't record its audience, and may be private")?;
         let (content, name) = self.body.read(self.len, bodies, has_room).await?;
         let mut selection = Vec::new();
         for (name, value) in self.selection {

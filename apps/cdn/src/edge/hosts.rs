@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use aether_mesh::{CallFailed, Failure as Refusal, PeerId, services::Code};
+use aether_mesh::{CallFailed, Failure as Refusal, PeerId};
 use ciborium::Value;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{mpsc, oneshot};
@@ -35,8 +35,8 @@ pub(crate) struct HostCall {
 /// Why a call to another edge's host has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoReply {
-    /// The edge runs a release that doesn't have these calls.
-    EarlierRelease,
+    /// The edge was built without the feature `hosting`.
+    Unsupported,
     /// The edge has no host yet, and so serves no client.
     Starting,
     /// The edge is unreachable, or doesn't know this one yet.
@@ -82,11 +82,8 @@ impl Edge {
         let call = self.call::<Option<R>>(&peer, "host", request);
         match call.deadline(HOST_TIMEOUT).await {
             Ok(reply) => reply.ok_or(NoReply::Starting),
-            Err(CallFailed::Refused(error)) if error.code == Code::NotFound => {
-                Err(NoReply::EarlierRelease)
-            }
             Err(CallFailed::Service(refusal)) if refusal.code == NO_ENDPOINT => {
-                Err(NoReply::EarlierRelease)
+                Err(NoReply::Unsupported)
             }
             Err(error) => {
                 tracing::debug!(%peer, %error, "request to another edge's host failed");

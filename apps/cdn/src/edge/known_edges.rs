@@ -116,25 +116,16 @@ impl Edge {
     /// founded a second site for lack of a ticket. Any node can claim a name, so it is only a hint.
     pub async fn rival(&self) -> Option<(PeerId, String)> {
         let names = self.names();
-        let node = &self.inner.node;
-        let mut strangers = node.services().await.ok().filter(|_| !names.is_empty())?;
-        let site = &self.inner.site;
-        let current: Vec<_> = self.inner.service.directory().listed().collect();
-        strangers.retain(|one| match current.contains(&one.peer) {
-            true => one.service == NAME,
-            // In earlier releases, each site is a service.
-            false => {
-                one.service.starts_with("cdn.") && one.service != *site && one.peer != node.id()
-            }
-        });
-        let asked = strangers.iter().take(MAX_STRANGERS).map(async |one| {
-            let client = node.client(&one.service);
-            let call = match one.service == NAME {
-                true => client.call::<Option<String>>(RIVAL, &(site, &names)),
-                false => client.call("serves", &names),
-            };
-            let name = call.peer(&one.peer).deadline(PEER_TIMEOUT / 2).await.ok()??;
-            names.contains(&name).then_some((one.peer, name))
+        if names.is_empty() {
+            return None;
+        }
+        let strangers: Vec<_> =
+            self.inner.service.directory().listed().take(MAX_STRANGERS).collect();
+        let client = self.inner.node.client(NAME);
+        let asked = strangers.into_iter().map(async |peer| {
+            let call = client.call::<Option<String>>(RIVAL, &(&self.inner.site, &names));
+            let name = call.peer(&peer).deadline(PEER_TIMEOUT / 2).await.ok()??;
+            names.contains(&name).then_some((peer, name))
         });
         join_all(asked).await.into_iter().flatten().next()
     }

@@ -196,9 +196,7 @@ impl Edge {
         };
         // Files are fetched from any peer that has them.
         let is_shared = !matches!(origin, SiteOrigin::Files(_));
-        if is_shared
-            && let Some(response) = Box::pin(self.ask_peers(&parts, controlling.is_some())).await
-        {
+        if is_shared && let Some(response) = Box::pin(self.ask_peers(&parts)).await {
             return from_peer(response);
         }
         let last_resort = is_shared.then(|| self.question_for_stale(&parts)).flatten();

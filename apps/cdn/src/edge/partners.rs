@@ -13,7 +13,7 @@ use aether_core::{
     envelope::{Checksum, Envelope},
 };
 use aether_crdt::{Map, Space};
-use aether_mesh::{CallFailed, Failure as Refusal, Multiaddr, Node, PeerId, services::Code};
+use aether_mesh::{CallFailed, Failure as Refusal, Multiaddr, Node, PeerId};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -284,13 +284,15 @@ impl Edge {
     }
 
     /// Returns the next page of settings and purges, starting after the row key `after`.
-    fn rows_after(&self, after: String, has_dns: bool) -> Result<Vec<(String, Record)>, Failure> {
-        let is_sent = |(_, record): &(String, Record)| match record {
-            Record::Edge | Record::Partner(_) | Record::FirstSource(_) => false,
-            // A partner of an earlier release couldn't decode the page.
-            Record::Previous { .. } => false,
-            Record::Dns(_) => has_dns,
-            _ => true,
+    fn rows_after(&self, after: String) -> Result<Vec<(String, Record)>, Failure> {
+        let is_sent = |(_, record): &(String, Record)| {
+            !matches!(
+                record,
+                Record::Edge
+                    | Record::Partner(_)
+                    | Record::FirstSource(_)
+                    | Record::Previous { .. }
+            )
         };
         let mut rows = Vec::new();
         for item in self.records().range((Bound::Excluded(after), Bound::Unbounded)) {
@@ -302,15 +304,14 @@ impl Edge {
         Ok(rows)
     }
 
-    /// Answers a partner. One of an earlier release couldn't decode a page with DNS records.
+    /// Answers a partner.
     pub(super) fn on_rows(
         &self,
         caller: PeerId,
         after: String,
-        has_dns: bool,
     ) -> Result<Vec<(String, Record)>, Refusal> {
         self.require_member(&caller)?;
-        self.rows_after(after, has_dns).map_err(|error| Refusal::new(1, error.to_string()))
+        self.rows_after(after).map_err(|error| Refusal::new(1, error.to_string()))
     }
 
     async fn fetch_rows(
@@ -318,12 +319,7 @@ impl Edge {
         peer: PeerId,
         after: &str,
     ) -> Result<Vec<(String, Record)>, CallFailed> {
-        let ask = |endpoint| self.call(&peer, endpoint, &after).deadline(PEER_TIMEOUT);
-        match ask("rows-with-dns").await {
-            // The edge runs an earlier release.
-            Err(CallFailed::Refused(error)) if error.code == Code::NotFound => ask("rows").await,
-            rows => rows,
-        }
+        self.call(&peer, "rows-with-dns", &after).deadline(PEER_TIMEOUT).await
     }
 
     /// On a partner, copies another edge's rows if they differ from the local ones. Rows are copied
@@ -365,7 +361,6 @@ impl Edge {
             }
         }
         let mut new: Vec<_> = theirs.iter().filter(|(row, it)| own.get(*row) != Some(it)).collect();
-        new.retain(|(_, record)| !matches!(record, Record::PathRule(rule) if rule.is_blank()));
         new.sort_by_key(|(_, record)| matches!(record, Record::Purged { .. }));
         for some in new.chunks(PAGE / 16) {
             let batch = some.iter().try_fold(records.batch(), |all, (row, it)| all.put(row, it))?;

@@ -118,7 +118,7 @@ impl fmt::Debug for PathRule {
             .field("redirect", &self.redirect)
             .field("is_temporary", &self.is_temporary)
             .field("origin", &self.origin);
-        if !self.is_released() {
+        if !self.is_basic() {
             text.field("conditions", &self.conditions)
                 .field("shares_private", &self.shares_private)
                 .field("bypasses_cache", &self.bypasses_cache)
@@ -130,11 +130,7 @@ impl fmt::Debug for PathRule {
     }
 }
 
-/// A rule as the site's edges store it.
-///
-/// Earlier releases skip the fields that they don't know. They would apply a conditional rule to
-/// all requests, so it is wrapped: they see an empty rule without a pattern, which does nothing.
-/// Unlike a new kind of record, that leaves their partners able to read the site's other rows.
+/// A rule as the site's edges store it. The format wraps a rule that has conditions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum StoredRule {
@@ -146,11 +142,6 @@ impl StoredRule {
     pub(super) fn into_rule(self) -> PathRule {
         let (Self::Conditional { conditional: rule } | Self::Unconditional(rule)) = self;
         *rule
-    }
-
-    /// Whether this is what an earlier release has left of a conditional rule.
-    pub(super) fn is_blank(&self) -> bool {
-        matches!(self, Self::Unconditional(rule) if rule.pattern.is_empty())
     }
 }
 
@@ -174,8 +165,8 @@ impl PathRule {
         *self == Self { conditions: self.conditions.clone(), ..Self::new(&self.pattern) }
     }
 
-    /// Whether earlier releases have all that the rule uses.
-    pub(super) fn is_released(&self) -> bool {
+    /// Whether the rule only uses the fields that its text always lists.
+    fn is_basic(&self) -> bool {
         self.conditions.is_empty()
             && !(self.shares_private || self.bypasses_cache || self.blocks)
             && self.rate.is_none()
@@ -199,7 +190,7 @@ impl PathRule {
         }
     }
 
-    /// Whether the rule can be stored as a plain [`Rule`](super::Rule), which all releases support.
+    /// Whether the rule can be stored as a plain [`Rule`](super::Rule).
     pub(super) fn is_plain(&self) -> bool {
         !self.pattern.contains('*')
             && self.conditions.is_empty()

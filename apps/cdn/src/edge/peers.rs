@@ -1,12 +1,12 @@
 //! The reports between the edges of a site.
 //!
 //! Two edges exchange a [`Report`] when they meet, after a write, and whenever one of them has
-//! changed. In between, their nodes' heartbeat shows that the last report still holds. An edge of
-//! an earlier release and a partner's edge exchange one every second.
+//! changed. In between, their nodes' heartbeat shows that the last report still holds. A partner's
+//! edge exchanges one every second.
 
 use std::time::Duration;
 
-use aether_mesh::{CallFailed, Failure as Refusal, Multiaddr, PeerId, services::Code};
+use aether_mesh::{CallFailed, Failure as Refusal, Multiaddr, PeerId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -39,18 +39,16 @@ pub(super) struct Report {
     /// The digest of the sender's settings and purges.
     digest: u64,
     /// The last change that the sender has applied.
-    #[serde(default)]
     latest: Option<Change>,
     /// In a call, the sender's new writes. In a reply, all writes since the caller's cursor.
     writes: Vec<Write>,
-    /// The last position in the sender's log of writes. In an earlier release's call, it is 0.
+    /// The last position in the sender's log of writes.
     last_write: u64,
     /// How far the sender has read the receiver's write log.
     cursor: Cursor,
     /// Set only between a partner's edge and one of the site's own edges.
     proof: Option<Proof>,
     /// Set by one of the site's own edges, until the receiver has answered it.
-    #[serde(default)]
     introduction: Option<Introduction>,
 }
 
@@ -119,12 +117,6 @@ impl Edge {
         let mut state = self.state();
         match error {
             CallFailed::Overloaded { .. } | CallFailed::Busy => return,
-            // The peer runs an earlier release, which lacks the endpoint.
-            CallFailed::Refused(error)
-                if error.code == Code::NotFound && state.is_trusted(peer) =>
-            {
-                state.roster.hear(instant(), *peer, None);
-            }
             CallFailed::Service(_) if self.is_partner() && state.roster.answers(peer) => {
                 tracing::warn!(
                     %peer,
@@ -177,7 +169,7 @@ impl Edge {
             return false;
         }
         let has_settings = !report.presence.obstacles.contains(&Obstacle::NoSettings);
-        state.roster.hear(now, peer, Some((report.incarnation, report.presence)));
+        state.roster.hear(now, peer, report.incarnation, report.presence);
         state.roster.expect_writes(&peer, report.last_write);
         if has_settings && state.is_trusted(&peer) {
             state.compare(now, &peer, report.digest, report.latest);
@@ -230,7 +222,11 @@ impl Edge {
 
     /// Brings what this edge knows of itself and the others up to date. Returns the nodes that need
     /// a report. `is_round` is true once a second.
-    pub(super) async fn tend(&self, fixed_addresses: &[Multiaddr], is_round: bool) -> Vec<PeerId> {
+    pub(super) async fn maintain(
+        &self,
+        fixed_addresses: &[Multiaddr],
+        is_round: bool,
+    ) -> Vec<PeerId> {
         let site = &self.inner.site;
         // A partner can only discover the site's edges by polling nodes.
         let mut listed = match self.is_partner() {
@@ -244,19 +240,15 @@ impl Edge {
             // This fails only if the node has stopped.
             let _ = self.inner.node.dial_all(lost).await;
         }
-        let is_earlier = |peer: &PeerId| self.inner.service.directory().is_earlier(peer, site);
-        let earlier: Vec<_> = listed.iter().copied().filter(is_earlier).collect();
         let mut state = self.state();
         fixed_addresses.clone_into(&mut state.presence.fixed_addresses);
         state.roster.sweep(instant(), PEER_TIMEOUT, &listed);
         state.accept_unconfirmed_settings(instant());
         self.inner.updates.send_replace(());
         let revision = state.revise();
-        listed.retain(|peer| {
-            // Only a report shows a partner that its ticket has been revoked.
-            let is_polled = self.is_partner() || earlier.contains(peer);
-            is_round && is_polled || !state.roster.is_up_to_date(peer, revision)
-        });
+        // Only a report shows a partner that its ticket has been revoked.
+        let polls_all = is_round && self.is_partner();
+        listed.retain(|peer| polls_all || !state.roster.is_up_to_date(peer, revision));
         listed
     }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use aether_core::BlobId;
-use aether_mesh::{CallFailed, PeerId, services::Code};
+use aether_mesh::PeerId;
 use futures::future::join_all;
 use tokio::time::sleep;
 
@@ -101,8 +101,6 @@ pub struct Published {
 enum Answer {
     Copy(CopyState),
     Silent,
-    /// The edge runs an earlier release, which fetches files only as visitors ask for them.
-    Unsupported,
 }
 
 impl Answer {
@@ -111,7 +109,7 @@ impl Answer {
 
     /// Whether waiting for this edge could help.
     const fn may_hold(self) -> bool {
-        !matches!(self, Self::Unsupported | Self::Copy(CopyState::TooLarge | CopyState::Unwritable))
+        !matches!(self, Self::Copy(CopyState::TooLarge | CopyState::Unwritable))
     }
 
     const fn describe(self) -> &'static str {
@@ -122,7 +120,6 @@ impl Answer {
             Self::Copy(CopyState::Unavailable) => "failed to fetch them",
             Self::Copy(CopyState::Unwritable) => "failed to write them to its disk",
             Self::Silent => "doesn't answer",
-            Self::Unsupported => "runs an earlier release",
         }
     }
 }
@@ -217,14 +214,8 @@ impl Edge {
     async fn ask_to_hold(&self, root: BlobId) -> BTreeMap<PeerId, Answer> {
         let ask = async |peer: PeerId| {
             let call = self.call(&peer, "hold", &root.to_string());
-            let answer = match call.deadline(PEER_TIMEOUT).idempotent().await {
-                Ok(copy) => Answer::Copy(copy),
-                Err(CallFailed::Refused(error)) if error.code == Code::NotFound => {
-                    Answer::Unsupported
-                }
-                Err(_) => Answer::Silent,
-            };
-            (peer, answer)
+            let answer = call.deadline(PEER_TIMEOUT).idempotent().await;
+            (peer, answer.map_or(Answer::Silent, Answer::Copy))
         };
         let me = self.inner.node.id();
         self.hold(me, root);

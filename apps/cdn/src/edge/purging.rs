@@ -8,8 +8,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use aether_mesh::{CallFailed, PeerId, services::Code};
-use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use aether_mesh::{CallFailed, PeerId};
+use futures::future::join_all;
 
 use super::{
     Edge, EdgeError, PEER_TIMEOUT, Receipt,
@@ -29,8 +29,6 @@ const PURGE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 const MAX_SCOPE_IN_KEY: usize = 1000;
 /// Maximum size of the purges that are written at once, in bytes.
 const MAX_BYTES: usize = 400 << 10;
-/// Maximum concurrent calls to an edge of an earlier release, which confirms one purge at a time.
-const MAX_CALLS: usize = 64;
 
 /// The key of a purge's row, and its sequence number.
 type Stamp = (String, u64);
@@ -44,8 +42,6 @@ pub struct ChangeReport {
     /// The edges that haven't confirmed, of those that are live or have stopped responding within
     /// the last five minutes. They apply the change once they receive it.
     pub missed: BTreeSet<PeerId>,
-    /// The edges that run an earlier release, which lacks a part of the change.
-    pub outdated: BTreeSet<PeerId>,
     /// For each purge, the number of stored responses that the confirming edges have purged. A
     /// response that several purges match counts for one of them.
     pub responses: Vec<usize>,
@@ -59,19 +55,12 @@ impl ChangeReport {
     /// Returns the totals.
     pub fn receipt(&self) -> Receipt {
         Receipt {
-            edges: self.confirmed.len() + self.missed.len() + self.outdated.len(),
+            edges: self.confirmed.len() + self.missed.len(),
             done: self.confirmed.len(),
             responses: self.responses.iter().sum(),
             took: u64::try_from(self.took.as_millis()).unwrap_or(u64::MAX),
         }
     }
-}
-
-/// The releases that can apply a change.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Needs {
-    AnyRelease,
-    ThisRelease,
 }
 
 pub(super) fn millis(time: SystemTime) -> u64 {
@@ -113,15 +102,11 @@ impl Author {
         format!("{kind} {scope}{}", self.0)
     }
 
-    /// Whether a row is this edge's to remove. So are those of earlier releases, which have no
-    /// author. Only the clock that has dated another edge's purge can judge its age.
+    /// Whether a row is this edge's to remove. So are rows without an author. Only the clock that
+    /// has dated another edge's purge can judge its age.
     pub(super) fn owns(&self, row: &str) -> bool {
         row.ends_with(&self.0) || row.ends_with(')') || row.ends_with(" All")
     }
-}
-
-fn lacks_endpoint(error: &CallFailed) -> bool {
-    matches!(error, CallFailed::Refused(error) if error.code == Code::NotFound)
 }
 
 impl Edge {
@@ -150,7 +135,7 @@ impl Edge {
     }
 
     /// Like [`purge_many`](Self::purge_many), but leaves what is stored for the site's other hosts.
-    /// `host` is a name such as `north.shop.example`. An edge of an earlier release purges all.
+    /// `host` is a name such as `north.shop.example`.
     ///
     /// # Errors
     /// As for `purge_many`, or `host` isn't a host name.
@@ -170,8 +155,7 @@ impl Edge {
         purges: &[Purge],
     ) -> Result<ChangeReport, EdgeError> {
         let purges = self.checked_many(purges)?;
-        let change = self.publish_all(Vec::new(), (purges.clone(), host), Needs::AnyRelease);
-        let mut report = change.await?;
+        let mut report = self.publish_all(Vec::new(), purges.clone(), host).await?;
         let counted = purges.iter().zip(&report.responses).filter(|(_, count)| **count > 0);
         let is_matched = |scope| counted.clone().any(|(other, _)| counts_for(&other.scope, scope));
         report.unmatched = (0..purges.len()).filter(|at| !is_matched(&purges[*at].scope)).collect();
@@ -217,15 +201,15 @@ impl Edge {
         records: Vec<(String, Record)>,
         purge: Purge,
     ) -> Result<Receipt, EdgeError> {
-        Ok(self.publish_all(records, (vec![purge], None), Needs::AnyRelease).await?.receipt())
+        Ok(self.publish_all(records, vec![purge], None).await?.receipt())
     }
 
     /// Publishes records to all edges, followed by purges, which may be for one host.
     pub(super) async fn publish_all(
         &self,
         records: Vec<(String, Record)>,
-        (purges, host): (Vec<Purge>, Option<String>),
-        needs: Needs,
+        purges: Vec<Purge>,
+        host: Option<String>,
     ) -> Result<ChangeReport, EdgeError> {
         let started = instant();
         let rows: Vec<String> =
@@ -240,7 +224,7 @@ impl Edge {
             let silent = state.roster.missed().filter(|peer| !live.contains(peer));
             report.missed.extend(silent.filter(|peer| state.is_member(peer)));
         }
-        let replies = join_all(live.iter().map(|peer| self.confirm(*peer, &stamps, needs))).await;
+        let replies = join_all(live.iter().map(|peer| self.confirm(*peer, &stamps))).await;
         for (peer, reply) in live.into_iter().zip(replies) {
             match reply {
                 Ok(theirs) => {
@@ -249,9 +233,6 @@ impl Edge {
                         .zip(theirs)
                         .for_each(|(sum, count)| *sum = sum.saturating_add(count));
                     report.confirmed.insert(peer)
-                }
-                Err(error) if lacks_endpoint(&error) && needs == Needs::ThisRelease => {
-                    report.outdated.insert(peer)
                 }
                 Err(_) => report.missed.insert(peer),
             };
@@ -264,22 +245,8 @@ impl Edge {
     }
 
     /// Waits until an edge has applied the purges, and returns how many responses each removed.
-    async fn confirm(
-        &self,
-        peer: PeerId,
-        stamps: &[Stamp],
-        needs: Needs,
-    ) -> Result<Vec<usize>, CallFailed> {
-        let call = self.call(&peer, "applied", &stamps);
-        match call.deadline(PEER_TIMEOUT).idempotent().await {
-            Err(error) if lacks_endpoint(&error) && needs == Needs::AnyRelease => {}
-            reply => return reply,
-        }
-        let calls = stream::iter(stamps.to_vec()).map(|stamp| async move {
-            let call = self.call::<usize>(&peer, "purged", &stamp);
-            call.deadline(PEER_TIMEOUT).idempotent().await
-        });
-        calls.buffered(MAX_CALLS).try_collect().await
+    async fn confirm(&self, peer: PeerId, stamps: &[Stamp]) -> Result<Vec<usize>, CallFailed> {
+        self.call(&peer, "applied", &stamps).deadline(PEER_TIMEOUT).idempotent().await
     }
 
     /// Answers [`confirm`](Self::confirm).

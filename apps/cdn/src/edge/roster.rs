@@ -73,8 +73,6 @@ pub enum EdgeState {
     Stopped,
     /// The edge doesn't respond.
     Silent,
-    /// The edge runs an earlier release, which doesn't report its state.
-    Unknown,
     /// The edge runs, but its [obstacles](EdgeStatus::obstacles) keep it from serving.
     Unable,
 }
@@ -95,8 +93,7 @@ pub struct EdgeStatus {
     pub obstacles: Vec<Obstacle>,
     /// The names that the edge can't serve, whatever else keeps it from serving.
     pub unserved: BTreeMap<String, Obstacle>,
-    /// Whether the edge holds all published files, or `None` if it doesn't say: the site has an
-    /// origin, or the edge runs an earlier release.
+    /// Whether the edge holds all published files, or `None` if the site has an origin.
     pub holds_files: Option<bool>,
     /// Whether the edge answers DNS for the site.
     pub answers_dns: bool,
@@ -125,7 +122,7 @@ pub(super) struct Presence {
     /// A change counter, used to detect stale messages.
     pub(super) version: u64,
     pub(super) location: Option<Location>,
-    /// Whether an edge of an earlier release, which knows no obstacles, should name this one.
+    /// Whether no obstacle keeps the edge from serving at all.
     pub(super) has_origin: bool,
     pub(super) is_draining: bool,
     /// What keeps the edge from serving any name.
@@ -138,7 +135,7 @@ pub(super) struct Presence {
     pub(super) fixed_addresses: Vec<Multiaddr>,
     /// The edge's clock, in milliseconds since the Unix epoch.
     pub(super) clock: Option<u64>,
-    /// Whether the edge's claims tell a URL's hosts apart.
+    /// Always true. Without it, an edge of 0.1.2 leaves the host out of its claims.
     pub(super) claims_by_host: bool,
 }
 
@@ -184,8 +181,8 @@ pub(super) type Cursor = (u64, u64);
 struct Peer {
     heard: Instant,
     answers: bool,
-    /// The edge's self-reported status, or `None` if it runs an earlier release.
-    presence: Option<Presence>,
+    /// The edge's self-reported status.
+    presence: Presence,
     cursor: Cursor,
     /// The last position in its write log, as far as it has said.
     last_write: u64,
@@ -206,7 +203,7 @@ impl Peer {
         Self {
             heard: now,
             answers: false,
-            presence: None,
+            presence: Presence::default(),
             cursor: Cursor::default(),
             last_write: 0,
             told: None,
@@ -222,20 +219,16 @@ impl Peer {
 pub(super) struct Roster(BTreeMap<PeerId, Peer>);
 
 impl Roster {
-    /// Records a call or reply from an edge, with its incarnation and status if it sent them.
-    pub(super) fn hear(&mut self, now: Instant, id: PeerId, told: Option<(u64, Presence)>) {
+    /// Records a call or reply from an edge.
+    pub(super) fn hear(&mut self, now: Instant, id: PeerId, incarnation: u64, presence: Presence) {
         let peer = self.0.entry(id).or_insert_with(|| Peer::new(now));
         (peer.heard, peer.answers) = (now, true);
-        let Some((incarnation, presence)) = told else {
-            (peer.presence, peer.is_synced) = (None, true);
-            return;
-        };
-        if incarnation != peer.cursor.0 {
-            (peer.cursor, peer.presence) = ((incarnation, 0), None);
-            (peer.last_write, peer.told) = (0, None);
+        let has_restarted = incarnation != peer.cursor.0;
+        if has_restarted {
+            (peer.cursor, peer.last_write, peer.told) = ((incarnation, 0), 0, None);
         }
-        if peer.presence.as_ref().is_none_or(|known| known.version <= presence.version) {
-            peer.presence = Some(presence);
+        if has_restarted || peer.presence.version <= presence.version {
+            peer.presence = presence;
         }
     }
 
@@ -250,8 +243,8 @@ impl Roster {
         let Some(peer) = self.0.get_mut(id) else { return false };
         if peer.cursor.0 != incarnation {
             peer.told = None;
-        } else if let Some(presence) = peer.presence.as_mut().filter(|_| peer.answers) {
-            (peer.heard, presence.clock) = (now, Some(clock));
+        } else if peer.answers {
+            (peer.heard, peer.presence.clock) = (now, Some(clock));
             return true;
         }
         false
@@ -276,7 +269,7 @@ impl Roster {
     /// Adds an edge that this one knew before it restarted. It is silent until it is heard.
     pub(super) fn recall(&mut self, now: Instant, id: PeerId, location: Location) {
         let location = Some(location);
-        let presence = Some(Presence { location, has_origin: true, ..Presence::default() });
+        let presence = Presence { location, has_origin: true, ..Presence::default() };
         self.0.entry(id).or_insert(Peer { presence, ..Peer::new(now) });
     }
 
@@ -309,7 +302,7 @@ impl Roster {
 
     /// Returns what each edge has last reported.
     pub(super) fn presences(&self) -> impl Iterator<Item = (&PeerId, &Presence)> {
-        self.0.iter().filter_map(|(id, peer)| Some((id, peer.presence.as_ref()?)))
+        self.0.iter().map(|(id, peer)| (id, &peer.presence))
     }
 
     /// Returns the responsive edges that hold all files of a folder.
@@ -365,15 +358,9 @@ impl Roster {
         self.0.get(id)?.partner.as_ref()
     }
 
-    /// Returns the responsive edges that run a release compatible with this edge's.
+    /// Returns the responsive edges.
     pub(super) fn cooperating(&self) -> impl Iterator<Item = PeerId> {
-        let peers = self.0.iter().filter(|(_, peer)| peer.answers && peer.presence.is_some());
-        peers.map(|(id, _)| *id)
-    }
-
-    /// Whether one of those runs a release whose claims don't tell hosts apart.
-    pub(super) fn has_earlier_release(&self) -> bool {
-        self.presences().any(|(id, presence)| !presence.claims_by_host && self.answers(id))
+        self.0.iter().filter(|(_, peer)| peer.answers).map(|(id, _)| *id)
     }
 
     /// Returns the known edges that haven't announced that they are stopping.
@@ -385,7 +372,7 @@ impl Roster {
 
     /// Whether an edge has reported on its names, and had no certificate for this one.
     pub(super) fn lacks_certificate(&self, id: &PeerId, name: &str) -> bool {
-        let names = self.0.get(id).and_then(|peer| peer.presence.as_ref()).map(|told| &told.names);
+        let names = self.0.get(id).map(|peer| &peer.presence.names);
         let listed = names.map(|names| &names.listed).filter(|listed| !listed.is_empty());
         listed.is_some_and(|listed| listed.get(name).is_none_or(|state| !state.is_certified))
     }
@@ -394,12 +381,10 @@ impl Roster {
     pub(super) fn statuses(&self, name: Option<&str>) -> impl Iterator<Item = EdgeStatus> {
         self.0.iter().map(move |(id, peer)| {
             let partner = peer.partner.as_ref().map(|(name, _)| name.clone());
-            let unknown = Presence { has_origin: true, ..Presence::default() };
-            let mut status = peer.presence.as_ref().unwrap_or(&unknown).status(*id, partner, name);
+            let mut status = peer.presence.status(*id, partner, name);
             status.state = match status.state {
                 EdgeState::Draining if !peer.answers => EdgeState::Stopped,
                 _ if !peer.answers => EdgeState::Silent,
-                _ if peer.presence.is_none() => EdgeState::Unknown,
                 state => state,
             };
             status
@@ -419,7 +404,7 @@ mod tests {
         let peer = PeerId::random();
         let hear = |roster: &mut Roster, incarnation, version, is_draining| {
             let presence = Presence { version, is_draining, ..Presence::default() };
-            roster.hear(now, peer, Some((incarnation, presence)));
+            roster.hear(now, peer, incarnation, presence);
             roster.statuses(None).next().unwrap().state
         };
         assert_eq!(hear(&mut roster, 1, 2, true), EdgeState::Draining);
@@ -439,7 +424,7 @@ mod tests {
         let mut roster = Roster::default();
         let start = instant();
         let peer = PeerId::random();
-        roster.hear(start, peer, Some((1, Presence::default())));
+        roster.hear(start, peer, 1, Presence::default());
         for second in 0..5 {
             let now = start + Duration::from_secs(second);
             roster.expect(now, &peer, Some(("purged".to_owned(), second)), |_| true);

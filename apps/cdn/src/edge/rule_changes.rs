@@ -5,7 +5,6 @@ use std::sync::{Arc, PoisonError};
 use super::{
     ChangeReport, Edge, EdgeError, PathRule, Receipt, Rule, RuleVerdict, Visit, is_path,
     path_rules::{CompiledRule, RuleSet, has_directive},
-    purging::Needs,
     state::{RULE, Record},
 };
 use crate::{
@@ -131,11 +130,9 @@ impl Edge {
             // address that matches nothing.
             false => Scope::Address("/#".to_owned()),
         };
-        let is_released = rule.is_empty() || rule.is_released();
-        let needs = if is_released { Needs::AnyRelease } else { Needs::ThisRelease };
         let record =
             if rule.is_empty() { Record::Rule(None) } else { Record::PathRule(rule.into()) };
-        self.publish_rule(&key, record, scope, needs).await
+        self.publish_rule(&key, record, scope).await
     }
 
     async fn change_plain_rule(&self, rule: PathRule) -> Result<RuleChange, EdgeError> {
@@ -146,7 +143,7 @@ impl Edge {
         rule.check_spelling()?;
         let prefix = normal(&rule.pattern);
         let scope = Scope::Prefix(prefix.to_string());
-        self.publish_rule(&prefix, Record::Rule(rule.control), scope, Needs::AnyRelease).await
+        self.publish_rule(&prefix, Record::Rule(rule.control), scope).await
     }
 
     async fn publish_rule(
@@ -154,18 +151,15 @@ impl Edge {
         key: &str,
         record: Record,
         scope: Scope,
-        needs: Needs,
     ) -> Result<RuleChange, EdgeError> {
-        // Earlier releases stored patterns without normalizing them. Replace any such rule with an
-        // equivalent pattern.
+        // A stored pattern may not be in normal form, so replace all that are equivalent.
         let mut same = self.state().rules.clone();
         same.retain(|known, _| normal(known) == key);
         let replaced = same.values().next().map(|known| known.rule.clone());
         let old = same.into_keys().filter(|known| known != key);
         let old = old.map(|known| (format!("{RULE}{known}"), Record::Rule(None)));
         let records = old.chain([(format!("{RULE}{key}"), record)]).collect();
-        let report =
-            self.publish_all(records, (vec![Purge { scope, is_soft: false }], None), needs).await?;
+        let report = self.publish_all(records, vec![Purge { scope, is_soft: false }], None).await?;
         Ok(RuleChange { replaced, report })
     }
 }

@@ -3,10 +3,8 @@
 //! - `directory.rs`: which node serves which sites.
 //! - `polling.rs`: the heartbeat with each node, and the reports of the sites that have news.
 //! - `endpoints.rs`: the calls between edges.
-//! - `earlier.rs`: the service of each site that an edge of an earlier release looks for.
 
 pub(super) mod directory;
-mod earlier;
 pub(super) mod endpoints;
 mod polling;
 
@@ -92,7 +90,13 @@ impl EdgeService {
         let handle = node.serve(NAME, service.endpoints()).await?;
         let (is_stopping, stopping) = watch::channel(false);
         let mut sharing = JoinSet::new();
-        service.accept_links(NAME, &mut sharing, stopping).await;
+        match node.accept_streams_when_free(NAME).await {
+            Ok(streams) => drop(sharing.spawn(Arc::clone(&service).share(streams, stopping))),
+            Err(error) => tracing::warn!(
+                %error,
+                "failed to accept streams: cached responses will not be shared with other edges"
+            ),
+        }
         let mut polling = JoinSet::new();
         let span = tracing::info_span!(parent: None, "edges");
         polling.spawn(Arc::clone(&service).poll().instrument(span));
@@ -104,21 +108,6 @@ impl EdgeService {
         });
         *slot = Arc::downgrade(&running);
         Ok((service, running))
-    }
-
-    async fn accept_links(
-        self: &Arc<Self>,
-        name: &str,
-        tasks: &mut JoinSet<()>,
-        is_stopping: watch::Receiver<bool>,
-    ) {
-        match self.node.accept_streams_when_free(name).await {
-            Ok(streams) => drop(tasks.spawn(Arc::clone(self).share(streams, is_stopping))),
-            Err(error) => tracing::warn!(
-                %error,
-                "failed to accept streams: cached responses will not be shared with other edges"
-            ),
-        }
     }
 
     /// Makes an edge reachable for the others.
@@ -175,12 +164,7 @@ impl EdgeService {
         endpoint: &str,
         arguments: &impl Serialize,
     ) -> CallBuilder<R> {
-        let earlier = self.directory().earlier_client(peer, site);
-        let call = match earlier {
-            Some(client) => client.call(endpoint, arguments),
-            None => self.client.call(endpoints::SITE, &(site, endpoint, arguments)),
-        };
-        call.peer(peer)
+        self.client.call(endpoints::SITE, &(site, endpoint, arguments)).peer(peer)
     }
 }
 

@@ -5,7 +5,7 @@
 //! gets no reply can always fall back to the origin itself.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
@@ -29,7 +29,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    Edge, Inner, PEER_TIMEOUT,
+    Edge, PEER_TIMEOUT,
     claims::{Claim, Holder, short_hash},
     origin::ORIGIN_TIMEOUT,
     service::{EdgeService, NAME},
@@ -39,10 +39,8 @@ use crate::{
     cache::{Lookup, Offer},
     clock::{clock, instant},
     keys::split_site,
-    loops, migrations,
+    loops,
     origin::{Born, FileVersion, HeadOnly},
-    purge,
-    rules::control::CDN_CONTROL,
     spans,
     store::NO_FLIGHT,
     windows,
@@ -53,7 +51,7 @@ const LOOKUP: HeaderName = HeaderName::from_static("aether-lookup");
 /// The header with the kind of [`Offer`]. The kind `head` is followed by the length of the body.
 pub(super) const OFFER: HeaderName = HeaderName::from_static("aether-offer");
 /// The header with the time from which an offered response ages, in microseconds after the lookup
-/// came, so that clocks needn't agree. Earlier releases neither send nor get it.
+/// came, so that clocks needn't agree.
 const BORN: HeaderName = HeaderName::from_static("aether-born");
 
 /// Maximum concurrent requests from one edge to another.
@@ -67,20 +65,17 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection to another edge. Locked while connecting.
 type Link = Arc<tokio::sync::Mutex<Option<SendRequest<Body>>>>;
 
-/// A node, and the name of its streams.
-type Target = (PeerId, String);
-
 /// The connections to the other nodes, which all sites share.
 #[derive(Default)]
-pub(super) struct Links(Mutex<BTreeMap<Target, Link>>);
+pub(super) struct Links(Mutex<BTreeMap<PeerId, Link>>);
 
 impl Links {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Target, Link>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PeerId, Link>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn retain(&self, keeps: impl Fn(&Target) -> bool) {
-        self.lock().retain(|target, _| keeps(target));
+    pub(super) fn retain(&self, peers: &BTreeSet<PeerId>) {
+        self.lock().retain(|peer, _| peers.contains(peer));
     }
 }
 
@@ -152,22 +147,15 @@ fn without_body(mut response: Response<Body>, len: u64) -> Response<Body> {
 
 impl Edge {
     /// On a cache miss, gets the response from another edge that has it or is fetching it, if there
-    /// is one. `has_rule` means that a rule gives the response its directives.
-    pub(super) async fn ask_peers(
-        &self,
-        request: &Parts,
-        has_rule: bool,
-    ) -> Option<Response<Body>> {
+    /// is one.
+    pub(super) async fn ask_peers(&self, request: &Parts) -> Option<Response<Body>> {
         let lookup = request.extensions.get::<Lookup>().filter(|lookup| !lookup.is_last_resort)?;
         let mut name = lookup.key.clone().into_bytes();
         name.extend(loops::marks(&request.headers).flatten());
-        name.extend(
-            lookup.partition.filter(|number| *number != 0).into_iter().flat_map(u64::to_be_bytes),
-        );
-        // All edges must name a URL alike, and earlier releases leave the host out.
-        if !self.state().roster.has_earlier_release() {
-            name.extend(lookup.base.iter().flat_map(|base| base.bytes()));
+        if lookup.partition != 0 {
+            name.extend(lookup.partition.to_be_bytes());
         }
+        name.extend(lookup.base.iter().flat_map(|base| base.bytes()));
         let url = short_hash(&name);
         let slice = lookup.slice.as_ref();
         let claim = Claim { url, slice: slice.map(|slice| slice.start), flight: lookup.flight };
@@ -176,10 +164,9 @@ impl Edge {
             return None;
         }
         let version: Option<&FileVersion> = request.extensions.get();
-        let is_useless = |copy: &Response<Body>| match copy.extensions().get() {
-            Some(Born(born)) => lookup.newer_than.is_some_and(|known| *born <= known),
-            // In earlier releases, a rule overrides what the origin calls private.
-            None => has_rule && copy.headers().contains_key(CDN_CONTROL),
+        let is_useless = |copy: &Response<Body>| {
+            let ages = copy.extensions().get().zip(lookup.newer_than);
+            ages.is_some_and(|(Born(born), known)| *born <= known)
         };
         for holder in holders {
             match self.ask(holder, &request.headers, lookup).await {
@@ -228,10 +215,7 @@ impl Edge {
         let mut offers: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
         while let Some(offer) = offers.next().await {
             match offer {
-                // Without its age, a copy is from a release in which rules override `private`.
-                Ok(Ok(Offer::Copy(copy))) if copy.extensions().get::<Born>().is_some() => {
-                    return Some(copy);
-                }
+                Ok(Ok(Offer::Copy(copy))) => return Some(copy),
                 Ok(Ok(Offer::Head(head, len))) if len > self.inner.cache.slice_size() => {
                     return Some(without_body(head, len));
                 }
@@ -267,10 +251,6 @@ impl Edge {
             let mut link = timeout(PEER_TIMEOUT, self.link(peer)).await??;
             let asked = clock();
             let reply = timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??;
-            let is_earlier = self.inner.service.directory().is_earlier(&peer, &self.inner.site);
-            if is_earlier && purge::tags(reply.headers()).iter().count() > migrations::MAX_TAGS {
-                return Err("an edge of an earlier release may have missed a purge of a tag".into());
-            }
             decode(reply.map(Body::new), asked)
         };
         let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));
@@ -283,14 +263,12 @@ impl Edge {
     }
 
     async fn link(&self, peer: PeerId) -> Result<SendRequest<Body>, Failure> {
-        let Inner { service, site, .. } = &*self.inner;
-        let name = if service.directory().is_earlier(&peer, site) { site } else { NAME };
-        let link = Arc::clone(service.links.lock().entry((peer, name.to_owned())).or_default());
+        let link = Arc::clone(self.inner.service.links.lock().entry(peer).or_default());
         let mut link = link.lock().await;
         if let Some(open) = link.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(open.clone());
         }
-        let stream = self.inner.node.open_stream(peer, name).await?;
+        let stream = self.inner.node.open_stream(peer, NAME).await?;
         let mut builder = client::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).max_header_list_size(MAX_HEAD);
         builder.keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_INTERVAL);
@@ -362,9 +340,7 @@ impl EdgeService {
         let _span = spans::from_edge(&request.headers);
         let mut reply =
             encode(edge.inner.cache.offer(request, &lookup).await).map(|body| body.guard(lent));
-        if lookup.partition.is_some() {
-            date(&mut reply, asked);
-        }
+        date(&mut reply, asked);
         Some(reply)
     }
 }

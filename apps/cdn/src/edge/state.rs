@@ -61,7 +61,7 @@ pub(super) enum Record {
         scope: Scope,
         is_soft: bool,
         at: u64,
-        /// Limits the purge to one host. Earlier releases purge all hosts.
+        /// Limits the purge to one host.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         host: Option<String>,
     },

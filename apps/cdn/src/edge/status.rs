@@ -25,21 +25,11 @@ impl State {
         };
     }
 
-    /// Whether an edge of an earlier release should name this one. It names no edge if all say no,
-    /// and then no certificate could be ordered.
-    fn claims_origin(&self) -> bool {
-        let Presence { has_origin, obstacles, names, .. } = &self.presence;
-        let is_able = obstacles.is_empty() && names.obstacle_to_all().is_none();
-        *has_origin
-            && (is_able || !self.roster.statuses(None).any(|edge| edge.state == EdgeState::Ready))
-    }
-
     /// Returns what this edge reports about itself now.
     pub(super) fn next_presence(&mut self) -> Presence {
         self.refresh_presence();
         self.presence.version += 1;
-        let (clock, has_origin) = (Some(millis(clock())), self.claims_origin());
-        Presence { clock, has_origin, claims_by_host: true, ..self.presence.clone() }
+        Presence { clock: Some(millis(clock())), claims_by_host: true, ..self.presence.clone() }
     }
 
     /// Returns a number that grows whenever this edge's report says something new.

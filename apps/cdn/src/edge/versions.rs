@@ -12,7 +12,7 @@ use crate::files::Files;
 
 /// The source that a site had before a folder.
 pub(super) struct Previous {
-    /// The id of that folder. An edge of an earlier release publishes without keeping this current.
+    /// The id of that folder. The record is void once the site serves another.
     folder: String,
     source: Source,
     files: Option<Files>,

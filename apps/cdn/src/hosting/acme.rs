@@ -47,7 +47,7 @@ use self::{
 };
 use super::{
     HostError, HostOptions,
-    challenges::{Challenges, Owner},
+    challenges::Challenges,
     coverage::CertificateClock,
     exchange::send,
     expiry::Expiry,
@@ -56,6 +56,7 @@ use super::{
 };
 use crate::{
     clock::instant,
+    edge::Edge,
     edge::{NoReply, Role},
 };
 
@@ -217,7 +218,7 @@ impl Acme {
             if self.domains.contains_key(name) {
                 continue;
             }
-            let is_partner = self.challenges.site(name).edge.partner_ticket().is_some();
+            let is_partner = self.challenges.site(name).partner_ticket().is_some();
             let domain = Domain::load(name, &self.folder, now, is_partner);
             if let Some(Certificate { key, leaf, .. }) = &domain.certificate {
                 self.shown.replace(name, Arc::clone(key), leaf.clone());
@@ -252,8 +253,8 @@ impl Acme {
         let before = std::mem::take(&mut self.peers);
         for domain in self.domains.values_mut() {
             let site = self.challenges.site(&domain.name);
-            let peers = self.peers.entry(site.edge.host()).or_insert_with(|| own_edges(&site));
-            let known = before.get(&site.edge.host()).map_or(&[][..], Vec::as_slice);
+            let peers = self.peers.entry(site.host()).or_insert_with(|| own_edges(&site));
+            let known = before.get(&site.host()).map_or(&[][..], Vec::as_slice);
             if peers.iter().any(|peer| !known.contains(peer)) {
                 domain.turn.wake();
             }
@@ -299,14 +300,14 @@ impl Acme {
 
     fn start_round(&mut self, domain: &mut Domain, now: Now, is_free: bool) {
         let site = self.challenges.site(&domain.name);
-        domain.awaits_site = site.edge.awaits_settings();
+        domain.awaits_site = site.awaits_settings();
         let note = domain.turn.start_round(now, is_free && domain.is_orderable());
         domain.tally = Some(Tally::new(expected_edges(&site), self.abilities));
         let authority = self.authority.directory.clone();
         let ask = Ask { domain: domain.name.clone(), authority, note };
         let request = Arc::new(Request::Certificate(Box::new(ask)));
         let call = |peer| {
-            let edge = site.edge.clone();
+            let edge = site.clone();
             let request = Arc::clone(&request);
             async move { Event::Reply(peer, edge.call_host(peer, &*request).await) }
         };
@@ -384,7 +385,7 @@ impl Acme {
 
     fn on_reply(&mut self, domain: &mut Domain, peer: PeerId, reply: Result<Answer, NoReply>) {
         let now = self.now();
-        let is_partner = self.challenges.site(&domain.name).edge.partner_ticket().is_some();
+        let is_partner = self.challenges.site(&domain.name).partner_ticket().is_some();
         domain.tally.iter_mut().for_each(|tally| tally.add(&reply, is_partner));
         let Ok(answer) = reply else { return };
         domain.is_the_sites |= is_partner && answer.has_domain;
@@ -474,16 +475,16 @@ impl Acme {
 }
 
 /// Returns the site's other own edges that respond.
-fn own_edges(site: &Owner) -> Vec<PeerId> {
-    let edges = site.edge.responsive_edges().into_iter();
+fn own_edges(site: &Edge) -> Vec<PeerId> {
+    let edges = site.responsive_edges().into_iter();
     edges.filter_map(|(peer, is_own)| is_own.then_some(peer)).collect()
 }
 
 /// Returns how many edges a round should hear from, including this one.
-fn expected_edges(site: &Owner) -> usize {
-    match site.edge.partner_ticket() {
+fn expected_edges(site: &Edge) -> usize {
+    match site.partner_ticket() {
         // A partner learns of the site's edges only when they answer, but there is at least one.
-        Some(_) => 1 + site.edge.known_edges().max(1),
-        None => site.edge.known_edges(),
+        Some(_) => 1 + site.known_edges().max(1),
+        None => site.known_edges(),
     }
 }

@@ -1,7 +1,6 @@
 //! Responses to ACME challenges: HTTP-01 and DNS-01 (RFC 8555, section 8) and TLS-ALPN-01
 //! (RFC 8737). The CA may come to any of a site's edges, so all of them get each response. They
-//! keep it in memory. Edges of earlier releases read and write the map `acme` in the site's space
-//! instead.
+//! keep it in memory.
 //!
 //! Every edge that responds confirms that it has the response before the authority is asked to
 //! look. An edge that doesn't is given ten seconds.
@@ -13,7 +12,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use aether_crdt::Map;
 use aether_listener::tls;
 use aether_mesh::PeerId;
 use futures::future::join_all;
@@ -32,16 +30,13 @@ use super::{
 };
 use crate::{
     clock::instant,
-    edge::{Edge, HOST_TIMEOUT, NoReply},
+    edge::{Edge, NoReply},
 };
 
 /// The ALPN protocol that a CA requests in TLS-ALPN-01.
 pub(super) const ACME_ALPN: &[u8] = b"acme-tls/1";
 
 const ACME_PATH: &str = "/.well-known/acme-challenge/";
-
-/// Time allowed for a response to reach an edge of an earlier release, which can't confirm it.
-const SPREADING: Duration = Duration::from_secs(2);
 
 /// How long an order waits for all edges to confirm its response, and how often it asks them.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,20 +57,6 @@ pub(super) enum Method {
     Dns,
 }
 
-/// The site that a domain belongs to. Unlike a [`HostedSite`], it doesn't keep the edge running.
-#[derive(Clone)]
-pub(super) struct Owner {
-    pub(super) edge: Edge,
-    /// The responses for and from edges of earlier releases, by key.
-    shared: Map<String, String>,
-}
-
-impl Owner {
-    fn of(site: &HostedSite) -> Self {
-        Self { edge: site.edge.clone(), shared: site.edge.space().map("acme") }
-    }
-}
-
 /// A site's responses with their expiry, by domain and key.
 type Responses = BTreeMap<(String, String), (String, Instant)>;
 
@@ -90,7 +71,7 @@ struct Kept {
 /// The challenge responses of all sites. A site only answers challenges for its own names.
 #[derive(Clone)]
 pub(super) struct Challenges {
-    first: Owner,
+    first: Edge,
     by_host: watch::Receiver<ByHost>,
     kept: Arc<Mutex<Kept>>,
 }
@@ -103,7 +84,7 @@ impl fmt::Debug for Challenges {
 
 impl Challenges {
     pub(super) fn new(first: &HostedSite, by_host: watch::Receiver<ByHost>) -> Self {
-        Self { first: Owner::of(first), by_host, kept: Arc::default() }
+        Self { first: first.edge.clone(), by_host, kept: Arc::default() }
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
@@ -114,11 +95,11 @@ impl Challenges {
         self.kept().domains = domains;
     }
 
-    /// Returns the site that a domain belongs to. A wildcard is the first site's.
-    pub(super) fn site(&self, domain: &str) -> Owner {
+    /// Returns the edge of the site that a domain belongs to. A wildcard is the first site's.
+    pub(super) fn site(&self, domain: &str) -> Edge {
         let by_host = self.by_host.borrow();
         let further = by_host.get(domain).filter(|_| !domain.starts_with('*'));
-        further.map_or_else(|| self.first.clone(), |site| Owner::of(site))
+        further.map_or_else(|| self.first.clone(), |site| site.edge.clone())
     }
 
     /// Keeps a response of an edge's site, and returns whether there was room.
@@ -172,14 +153,9 @@ impl Challenges {
     /// waits until they have confirmed it.
     pub(super) async fn publish(&self, response: Response) -> Published {
         let site = self.site(&response.domain);
-        self.insert(&site.edge, response.clone());
-        let mut published = Published {
-            challenges: self.clone(),
-            site,
-            response,
-            told: BTreeMap::new(),
-            is_shared: false,
-        };
+        self.insert(&site, response.clone());
+        let mut published =
+            Published { challenges: self.clone(), site, response, told: BTreeSet::new() };
         let confirmed = async {
             while !published.tell_edges().await {
                 sleep(RESEND_INTERVAL).await;
@@ -187,17 +163,16 @@ impl Challenges {
         };
         // The CA may well come to another edge than the one that doesn't confirm.
         let _ = timeout(CONFIRM_TIMEOUT, confirmed).await;
-        published.share_with_earlier_releases().await;
         published
     }
 
     fn get(&self, domain: &str, key: &str) -> Option<String> {
         let site = self.site(domain);
         let index = (domain.to_owned(), key.to_owned());
-        let kept = self.kept().by_site.get(&site.edge.host()).and_then(|responses| {
+        let kept = self.kept().by_site.get(&site.host()).and_then(|responses| {
             responses.get(&index).filter(|(_, expiry)| instant() < *expiry).cloned()
         });
-        kept.map(|(value, _)| value).or_else(|| site.shared.get(&index.1).ok()?)
+        kept.map(|(value, _)| value)
     }
 
     /// Returns the response body for an HTTP-01 request.
@@ -213,7 +188,7 @@ impl Challenges {
         // another site's name only if this host is set up to serve that wildcard.
         let is_set_up = self.kept().domains.contains(&wildcard);
         let site = self.site(if is_set_up { &wildcard } else { name });
-        let responses = self.all_of(&site.edge).into_iter();
+        let responses = self.all_of(&site).into_iter();
         responses.filter(|found| found.domain == wildcard).map(|found| found.value).collect()
     }
 
@@ -233,54 +208,36 @@ impl Challenges {
 /// A response that the site's edges give to the CA.
 pub(super) struct Published {
     challenges: Challenges,
-    site: Owner,
+    site: Edge,
     response: Response,
-    /// The edges that have replied, and whether each has confirmed.
-    told: BTreeMap<PeerId, bool>,
-    /// Whether the response is in the site's space.
-    is_shared: bool,
+    /// The edges that have confirmed, or can't take responses.
+    told: BTreeSet<PeerId>,
 }
 
 impl Published {
     /// Returns the edges that take this edge's responses: none, if it is a partner's.
     fn listeners(&self) -> Vec<PeerId> {
-        let edges = self.site.edge.responsive_edges().into_iter().map(|(peer, _)| peer);
-        edges.filter(|_| self.site.edge.partner_ticket().is_none()).collect()
+        let edges = self.site.responsive_edges().into_iter().map(|(peer, _)| peer);
+        edges.filter(|_| self.site.partner_ticket().is_none()).collect()
     }
 
     /// Sends the response to the edges that lack it. Returns whether none is left to wait for.
     async fn tell_edges(&mut self) -> bool {
         let request = Request::Publish(self.response.clone());
         let mut peers = self.listeners();
-        peers.retain(|peer| !self.told.contains_key(peer));
-        let calls = peers.iter().map(|peer| self.site.edge.call_host::<bool>(*peer, &request));
+        peers.retain(|peer| !self.told.contains(peer));
+        let calls = peers.iter().map(|peer| self.site.call_host::<bool>(*peer, &request));
         let replies = join_all(calls).await;
         let mut is_done = true;
         for (peer, reply) in peers.into_iter().zip(replies) {
             match reply {
-                Ok(true) => drop(self.told.insert(peer, true)),
-                Err(NoReply::EarlierRelease) => drop(self.told.insert(peer, false)),
+                Ok(true) | Err(NoReply::Unsupported) => drop(self.told.insert(peer)),
                 // It fetches the response before it serves.
                 Err(NoReply::Starting) => {}
                 Ok(false) | Err(NoReply::Failed) => is_done = false,
             }
         }
         is_done
-    }
-
-    async fn share_with_earlier_releases(&mut self) {
-        let Response { domain, key, value } = &self.response;
-        if domain.starts_with("*.") || self.told.values().all(|has_confirmed| *has_confirmed) {
-            return;
-        }
-        self.is_shared = true;
-        match timeout(HOST_TIMEOUT, self.site.shared.put(key, value)).await {
-            Ok(Err(error)) => tracing::warn!(
-                %error,
-                "failed to pass a challenge response to the edges of earlier releases"
-            ),
-            _ => sleep(SPREADING).await,
-        }
     }
 
     /// Runs `validation`, and meanwhile gives the response to edges that join. Then withdraws it.
@@ -296,13 +253,10 @@ impl Published {
             never = telling => never,
         };
         // A leftover response is harmless, so failures don't matter.
-        self.challenges.remove(&self.site.edge, &self.response);
+        self.challenges.remove(&self.site, &self.response);
         let request = Request::Withdraw(self.response.clone());
         let peers = self.listeners().into_iter();
-        join_all(peers.map(|peer| self.site.edge.call_host::<bool>(peer, &request))).await;
-        if self.is_shared {
-            let _ = timeout(HOST_TIMEOUT, self.site.shared.remove(&self.response.key)).await;
-        }
+        join_all(peers.map(|peer| self.site.call_host::<bool>(peer, &request))).await;
         result
     }
 }

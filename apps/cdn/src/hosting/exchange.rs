@@ -125,7 +125,7 @@ impl Exchange {
         };
         // The edges of one site learn nothing about the domains of another, and a partner's edge
         // passes nothing on.
-        let is_sites = self.challenges.site(&ask.domain).edge.host() == edge.host();
+        let is_sites = self.challenges.site(&ask.domain).host() == edge.host();
         if !is_sites || edge.partner_ticket().is_some() {
             return send(reply, &answer);
         }

@@ -34,7 +34,7 @@ all)
 esac
 
 missing() {
-    "$root/testnet/checks/omit.sh" judges/applications "$* needed"
+    "$root/testkit/checks/omit.sh" judges/applications "$* needed"
     exit 77
 }
 

@@ -138,7 +138,7 @@ const asking = [];
 for (const [name, proxy] of Object.entries(proxies)) {
   const port = await freePort();
   if (proxy(port, origin) === false) {
-    const omit = join(import.meta.dirname, "../../../../testnet/checks/omit.sh");
+    const omit = join(import.meta.dirname, "../../../../testkit/checks/omit.sh");
     execFileSync(omit, [`caching/${name}`, `${name} is not installed`]);
     continue;
   }

@@ -8,7 +8,7 @@
 # already.
 set -eu
 if ! command -v npm >/dev/null; then
-    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/caching "npm is needed"
+    "$(dirname "$0")/../../../../testkit/checks/omit.sh" judges/caching "npm is needed"
     exit 77
 fi
 PATH=$PATH:/usr/sbin

@@ -248,9 +248,8 @@ async fn who_is_not_in_the_space_is_not_believed() {
     };
     let stranger = Node::builder(Preset::Local).mesh("cdn strangers");
     let stranger = stranger.seeds(edges[0].node.addresses().await.unwrap()).spawn().await.unwrap();
-    // It announces the site as an edge of an earlier release would.
     let name = edges[0].edge.host().to_str().unwrap().to_owned();
-    let _serving = stranger.serve(&name, Service::new().endpoint("claim", get)).await.unwrap();
+    let _serving = stranger.serve("cdn", Service::new().endpoint("site", get)).await.unwrap();
     while edges[1].node.services().await.unwrap().iter().all(|one| one.peer != stranger.id()) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -16,7 +16,7 @@ fuzz_target!(|data: &[u8]| {
     if let [0xf8, _, 0xa0, ..] = data
         && data.len() < 50_000
     {
-        let mut config = ChainConfig::new(1).with_rules(2);
+        let mut config = ChainConfig::new(1);
         config.import = Some(keccak256(data));
         let blocks = [vec![Command::Import(Bytes::copy_from_slice(data))], vec![Command::Tick]];
         conformance::check(|| Machine::new(config.clone()), blocks).expect("the members agree");

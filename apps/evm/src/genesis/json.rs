@@ -13,15 +13,11 @@ use serde_json::value::RawValue;
 
 /// Returns the text of a file, with spaces in place of its comments.
 pub(super) fn clean(bytes: &[u8]) -> Result<String, String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units).into_bytes()
-    };
-    let mut text = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => rest.to_vec(),
-    };
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed || text.contains('\0') {
+        return Err("the file is not valid UTF-8 text: save it as UTF-8".into());
+    }
+    let mut text = text.into_owned().into_bytes();
     let mut at = 0;
     let mut is_quoted = false;
     while let Some(rest @ [_, ..]) = text.get_mut(at..) {

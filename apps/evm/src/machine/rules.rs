@@ -5,8 +5,8 @@
 //! block comes first, [`HELD`] is added to the contract's `nextBlock`. The contract then goes on
 //! reporting the old version, and lets the governor cancel.
 //!
-//! An upgrade from version 1 is always held first. The first release ignores statements, so storing
-//! one earlier would split its members off, perhaps years before the block at which they stop.
+//! An upgrade from version 1 is always held first. Stored blocks of version 1 have statements
+//! that left no row, so one may only be stored once the upgrade is overdue.
 //!
 //! While an upgrade is overdue, `nextBlock()` returns the named block plus 2²⁵⁵.
 

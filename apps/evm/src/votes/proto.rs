@@ -70,7 +70,7 @@ fn digest(group: &GroupId, number: u64, support: &Support) -> Hash {
     VOTE.hash(&[group, &number.to_be_bytes(), &alloy_rlp::encode(support)].concat())
 }
 
-/// Encodes votes as a ballot. Releases without votes pass that command on, and then refuse it.
+/// Encodes votes as a ballot.
 pub(crate) fn encode(votes: &[Vote]) -> Vec<u8> {
     let mut bytes = PREFIX.to_vec();
     alloy_rlp::encode_list::<_, Vote>(votes, &mut bytes);
@@ -243,9 +243,9 @@ impl Tally {
 
 /// The votes for the [`UPGRADE`] that a member has seen since it started.
 ///
-/// Under rules version 1 a vote must write no row, or one validator could split off the members of
-/// an earlier release. So each voter passes on the votes that it has seen, and only a command that
-/// carries a quorum of them has an effect. That also shows that a quorum has the new rules.
+/// Under rules version 1 a vote writes no row. So each voter passes on the votes that it has seen,
+/// and only a command that carries a quorum of them has an effect. That also shows that a quorum
+/// has the new rules.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Petition(BTreeMap<PublicKey, Vote>);
 

@@ -26,7 +26,7 @@ pub(crate) fn word(number: u64) -> B256 {
 
 /// A chain on which the first four test keys are funded, and the first governs.
 pub(crate) fn config() -> ChainConfig {
-    let mut config = ChainConfig::new(CHAIN_ID).with_rules(2);
+    let mut config = ChainConfig::new(CHAIN_ID);
     config.accounts = (0..4).map(|key| (address(key), U256::from(1000 * GWEI * GWEI))).collect();
     config.governor = Some(address(0));
     config

@@ -92,9 +92,6 @@ export async function dev({ consortium }) {
     await rpc(url, "evm_mine");
     assert(Number((await rpc(url, "eth_getBlockByNumber", "latest", false)).timestamp) > 2 ** 40);
   });
-  // The folder of a release that had only the first rules still opens, as an ordinary chain.
-  for (const flags of [["--rules", "1"], []])
-    await using("old", flags, async (url) => assert.deepEqual(await rpc(url, "eth_accounts"), []));
 }
 
 export async function simulate(target) {

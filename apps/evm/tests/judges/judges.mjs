@@ -23,7 +23,7 @@ const isAll = asked.includes("all");
 // The comparison with anvil needs a chain that nobody has used.
 const once = { sources, anvil, commands, tls, hang, endpoint, simulate, dev };
 const repeated = { forge, hardhat, viem, ethers, web3py, ponder, uniswap, safe, page };
-const omit = (name, reason) => execFileSync(`${root}/testnet/checks/omit.sh`, [name, reason]);
+const omit = (name, reason) => execFileSync(`${root}/testkit/checks/omit.sh`, [name, reason]);
 if (!process.env.EXECUTION_APIS)
   omit("evm/schemas", "EXECUTION_APIS names no clone of ethereum/execution-apis");
 if (parseInt(process.versions.node) < 22) {

@@ -18,7 +18,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../../../../testnet/compat/common.sh"
 
 if ! command -v npm >/dev/null || ! command -v chromium >/dev/null; then
-    "$root/testnet/checks/omit.sh" judges/evm "npm and chromium are needed"
+    "$root/testkit/checks/omit.sh" judges/evm "npm and chromium are needed"
     exit 77
 fi
 aether=$("$root/testnet/built.sh" -p aether-node)/aether

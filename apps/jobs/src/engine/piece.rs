@@ -112,8 +112,8 @@ impl Piece {
         }
     }
 
-    /// Whether a worker of the first release would misread the piece.
-    pub(super) fn is_new(&self) -> bool {
+    /// Whether the piece needs version 2 of the format of splits.
+    pub(super) fn needs_version_2(&self) -> bool {
         self.table.as_ref().is_some_and(|table| {
             table.quoting != Quoting::Double || table.ends_at_cr || table.doubts_point
         })

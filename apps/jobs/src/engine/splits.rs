@@ -21,8 +21,8 @@ use crate::program::TaskError;
 pub const MAX_SPLITS: usize = 8192;
 /// The start of a packed split, with the version of the format.
 const MAGIC: &[u8; 4] = b"AJS1";
-/// The start of one that the first release must refuse.
-const NEW_MAGIC: &[u8; 4] = b"AJS2";
+/// The start of one in version 2, which has more forms of tables.
+const MAGIC_2: &[u8; 4] = b"AJS2";
 const MAX_DESCRIPTION_BYTES: u32 = 1 << 20;
 
 /// Finds the path of a file by its name, or refuses to.
@@ -65,7 +65,11 @@ impl Split {
     /// A file can't be read or was replaced since it was split, or writing fails.
     pub fn pack(&self, locate: Locate, out: &mut dyn Write) -> Result<()> {
         let description = minicbor::to_vec(self).map_err(TaskError::new)?;
-        out.write_all(if self.pieces.iter().any(Piece::is_new) { NEW_MAGIC } else { MAGIC })?;
+        out.write_all(if self.pieces.iter().any(Piece::needs_version_2) {
+            MAGIC_2
+        } else {
+            MAGIC
+        })?;
         out.write_all(&(description.len() as u32).to_le_bytes())?;
         out.write_all(&description)?;
         let mut input = MapInput::Files(self, locate);
@@ -88,7 +92,7 @@ impl MapInput<'_> {
         let malformed =
             || TaskError::permanent("malformed split: was it written by a newer release?");
         let start = read_start(&mut **packed, 8)?;
-        let length = start.strip_prefix(MAGIC).or_else(|| start.strip_prefix(NEW_MAGIC));
+        let length = start.strip_prefix(MAGIC).or_else(|| start.strip_prefix(MAGIC_2));
         let length = length.and_then(|length| length.try_into().ok());
         let length =
             length.map(u32::from_le_bytes).filter(|length| *length <= MAX_DESCRIPTION_BYTES);

@@ -41,8 +41,8 @@ folds! {
 }
 
 impl Fold {
-    /// Whether the nodes of the first release lack it.
-    pub(crate) const fn is_new(self) -> bool {
+    /// Whether programs of revision 0 lack it.
+    pub(crate) const fn needs_revision_1(self) -> bool {
         self as u8 > Self::Mean as u8
     }
 

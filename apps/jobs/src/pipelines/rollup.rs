@@ -17,7 +17,7 @@ const fn uses_calendar(pipeline: &Pipeline) -> bool {
 /// Checks a pipeline that reads the writer's windows by their `start` or `end`. Sessions and
 /// overlapping windows fit into no others, so they count at the edge that the reader chose.
 pub(super) fn check(writer: &Pipeline, reader: &Pipeline) -> Result<(), Error> {
-    // Scripts for earlier releases may combine plain lengths in any way.
+    // Plain lengths may be combined in any way.
     if !uses_calendar(writer) && !uses_calendar(reader) {
         return Ok(());
     }

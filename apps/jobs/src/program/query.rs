@@ -1,4 +1,4 @@
-//! What a program asks beyond its map and its reduce, which no older node may ignore.
+//! What a program asks beyond its map and its reduce.
 
 use aether_tables::{
     Decimal, Hints,
@@ -17,11 +17,11 @@ use crate::{
     fold::Fold,
 };
 
-/// The newest revision of programs that this release runs. The first release's is 0.
+/// The newest revision of programs that this release runs.
 pub(crate) const REVISION: u32 = 2;
 /// The variable in which a map command finds the name of the node whose files it reads.
 pub(crate) const NODE_VARIABLE: &str = "map_input_node";
-/// With its revision added, the CBOR tag before a program of any but the first release.
+/// With its revision added, the CBOR tag before a program whose revision is above 0.
 const TAG_BASE: u64 = 0xae7_0000;
 const MAX_TOP: u32 = 100_000;
 
@@ -133,7 +133,7 @@ impl Program {
             return 2;
         }
         let knows_node = matches!(&self.map, Map::Command(line) if line.contains(NODE_VARIABLE));
-        let has_new_folds = self.reading_folds().iter().any(|fold| fold.is_new());
+        let has_new_folds = self.reading_folds().iter().any(|fold| fold.needs_revision_1());
         (!self.query.is_none() || has_new_folds || knows_node).into()
     }
 
@@ -210,8 +210,8 @@ pub(crate) const fn decimal_mark(mark: char) -> Decimal {
     if mark == ',' { Decimal::Comma } else { Decimal::Point }
 }
 
-/// Encodes a job's program. The first release would skip the fields that it doesn't know, but it
-/// fails at a tag.
+/// Encodes a job's program. A node would skip the fields that it doesn't know, so a tag names the
+/// revision that it needs.
 pub(crate) fn encode_tagged<C, W: encode::Write>(
     program: &Program,
     encoder: &mut Encoder<W>,

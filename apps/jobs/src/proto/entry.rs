@@ -120,7 +120,7 @@ pub(crate) struct Output {
     #[n(4)] pub(crate) findings: Option<Box<Findings>>,
 }
 
-/// Workers of the first release report no findings, and still agree with newer ones.
+/// Findings are only advice, so they don't make two outputs differ.
 impl PartialEq for Output {
     fn eq(&self, other: &Self) -> bool {
         let Self { blob, counters, splits, text_bytes, findings: _ } = self;

@@ -29,7 +29,7 @@ for judge; do
 done
 # mrjob imports distutils, which Python 3.12 has removed.
 if ! python3.11 -c 'import ensurepip' 2>/dev/null; then
-    "$root/testnet/checks/omit.sh" judges/jobs "Python 3.11 with venv is needed"
+    "$root/testkit/checks/omit.sh" judges/jobs "Python 3.11 with venv is needed"
     exit 77
 fi
 

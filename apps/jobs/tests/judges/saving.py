@@ -15,7 +15,7 @@ Row = dict[str, str | None]
 SHOPS = ["north", "North", "Zoë", "a, b", "x;y|z", "007", "=1+1", '5" disk', "shop", "c:\\new"]
 NOTES = ["fine", "so, so", '"Big deal', 'screen 24"', '"Giliap" again', "{}", "€ 5", None]
 ENDINGS = [".csv", ".CSV", ".tsv", ".txt", ".json", ".log.1", ""]
-ENCODINGS = ["utf-8", "utf-8", "utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"]
+ENCODINGS = ["utf-8", "utf-8", "utf-8", "utf-8-sig", "utf-16", "cp1252"]
 # The part of a file from which its form is decided.
 SAMPLE_BYTES = 256 << 10
 
@@ -61,6 +61,8 @@ class Saver:
         encodings = random.choices(ENCODINGS, k=count)
         if "cp1252" in encodings:
             self.flags += ["--encoding", "windows-1252"]
+            # Only a byte order mark overrules the flag.
+            encodings = ["utf-8-sig" if name == "utf-8" else name for name in encodings]
         sizes = []
         for number, encoding in enumerate(encodings):
             part = rows[number::count]

@@ -93,7 +93,7 @@ pub(super) struct Poll {
     /// How long to wait for a newer revision.
     #[prost(uint64)]
     pub(super) timeout_millis: u64,
-    /// Whether to fail unless the replica is [ready](RaftGroup::ready). Earlier releases ignore it.
+    /// Whether to fail unless the replica is [ready](RaftGroup::ready).
     #[prost(bool)]
     pub(super) needs_ready: bool,
 }

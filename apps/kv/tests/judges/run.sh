@@ -36,7 +36,7 @@ all) set -- "${quick[@]}" "${services[@]}" "${slow[@]}" ;;
 esac
 
 missing() {
-    "$root/testnet/checks/omit.sh" judges/kv "$1 is needed"
+    "$root/testkit/checks/omit.sh" judges/kv "$1 is needed"
     exit 77
 }
 
@@ -46,7 +46,7 @@ for judge; do
     [[ -n $judge && -v needs[$judge] ]] ||
         fail "unknown judge '$judge': choose from ${quick[*]} ${services[*]} ${slow[*]}, or all"
     if [[ -v conda[$judge] ]] && ! command -v micromamba >/dev/null; then
-        "$root/testnet/checks/omit.sh" "kv/$judge" "micromamba is needed"
+        "$root/testkit/checks/omit.sh" "kv/$judge" "micromamba is needed"
         continue
     fi
     for package in ${needs[$judge]}; do packages[$package]=1; done

@@ -87,7 +87,7 @@ impl KeyFile {
     /// The password is wrong, or the file was modified.
     pub fn open(&self, password: &str) -> Result<SecretKey, KeyFileError> {
         let composed = ComposingNormalizerBorrowed::new_nfc().normalize(password);
-        // Earlier releases used the password as it was typed.
+        // A stored file may be sealed with the password as it was typed, in either form.
         let decomposed = DecomposingNormalizerBorrowed::new_nfd().normalize(password);
         let mut forms = vec![&*composed, password, &*decomposed];
         forms.dedup();

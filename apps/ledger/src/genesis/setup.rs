@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::{GenesisConfig, GenesisConfigError};
 use crate::{host::MAX_KEY, params::Staking, staking::NodeKey};
 
-/// What follows the configuration of a ledger that must begin lenient. Earlier releases ignore it.
+/// What follows the configuration of a ledger that must begin lenient.
 pub(super) const LENIENT: &[u8] = b"lenient";
 
 /// How a new ledger begins. All of it is part of the genesis, which holds 16 KiB: about 400
@@ -73,12 +73,12 @@ impl Setup {
         }
     }
 
-    /// Chooses the [edition](crate::Ledger::is_second_edition). Programs that were built with
-    /// release 0.1.1 can join only the first. By default, [`Ledger::found`](crate::Ledger::found)
-    /// takes the second, and [`encode`](Self::encode) the first.
+    /// Chooses the [edition](crate::Ledger::is_second_edition), for tests of stored ledgers. By
+    /// default, a founding takes the second, and [`encode`](Self::encode) the first.
     ///
     /// # Panics
     /// If the edition is neither 1 nor 2.
+    #[doc(hidden)]
     pub const fn edition(mut self, edition: u8) -> Self {
         assert!(matches!(edition, 1 | 2), "invalid edition: use 1 or 2");
         self.edition = Some(edition);
@@ -114,7 +114,7 @@ impl Setup {
     }
 
     /// Encodes the setup for a genesis, with version 1 unless [another](Self::rules) is set.
-    /// Release 0.1.0 refuses to open that genesis.
+    #[doc(hidden)]
     pub fn encode(&self) -> Vec<u8> {
         let Self { config, rules, rows, edition, fee_recipient } = self.clone();
         let GenesisConfig { prices, accounts, staking, stakes, governor } = config;
@@ -151,7 +151,6 @@ struct Stored {
     rules: Option<u32>,
     #[serde(default)]
     rows: Vec<(Bytes, Bytes)>,
-    /// Release 0.1.1 refuses a genesis with one of the following fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     edition: Option<u8>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -219,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn released_programs_read_each_genesis_but_a_strict_one() {
+    fn each_form_of_genesis_decodes() {
         let setup = Setup::new().fund(Address::of_application("a"), 5).row(b"k", &7).rules(2);
         let plain = setup.config.encode();
         let added = b"\x65rules\x02\x64rows\x81\x82\x41k\x41\x07";
@@ -230,15 +229,14 @@ mod tests {
             is_second_edition,
             fee_recipient: None,
         };
-        for (bytes, start, is_read) in [
-            (plain, Start::ByFirstBlock, true),
-            (setup.config.encode_lenient(), Start::Lenient, true),
-            (setup.encode(), strict(false), false),
-            (setup.clone().or_newest(3).encode(), strict(true), false),
-            (setup.clone().edition(1).or_newest(3).encode(), strict(false), false),
+        for (bytes, start) in [
+            (plain, Start::ByFirstBlock),
+            (setup.config.encode_lenient(), Start::Lenient),
+            (setup.encode(), strict(false)),
+            (setup.clone().or_newest(3).encode(), strict(true)),
+            (setup.clone().edition(1).or_newest(3).encode(), strict(false)),
         ] {
             assert_eq!(Start::decode(&bytes), Ok((setup.config.clone(), start)));
-            assert_eq!(ciborium::from_reader::<GenesisConfig, _>(&bytes[..]).is_ok(), is_read);
         }
     }
 }

@@ -20,8 +20,9 @@ use crate::{
     params::Params,
     records::{self, Records, Stamp},
     refused::Refused,
+    rules::Rules,
     staking::{self, NodeKey, Stake},
-    upgrades::{self, InForce},
+    upgrades,
 };
 
 /// The row key of the latest block's counters.
@@ -167,10 +168,10 @@ pub(crate) fn rows_of(config: &GenesisConfig, start: &Start) -> Rows {
 
 /// Returns the versions that a ledger has left behind. A lenient one has no record of them, so for
 /// it the last numbers below its version stand in.
-pub(super) fn past_rules(rows: &dyn ReadRows, now: InForce) -> BTreeSet<u32> {
+pub(super) fn past_rules(rows: &dyn ReadRows, now: Rules) -> BTreeSet<u32> {
     let keys = rows.scan(PAST_RULES).into_keys();
     let recorded = keys.filter_map(|key| Some(u32::from_be_bytes(*key.last_chunk()?)));
-    let guessed = (1..now.rules).rev().take(256).chain([1]).filter(|_| !now.began_strict);
+    let guessed = (1..now.version).rev().take(256).chain([1]).filter(|_| !now.began_strict);
     recorded.chain(guessed).chain(now.follows).collect()
 }
 
@@ -197,7 +198,8 @@ impl<A: Application> Ledger<A> {
         time: u64,
     ) -> Option<HookFailure> {
         let block = BlockInfo { height: 0, time };
-        let params = Self::params(config, start, Self::in_force(rows, 0).rules);
+        let params =
+            Self::hook_params(config, Rules::new::<A>(config, start, Self::in_force(rows, 0)));
         Self::run_hook("init", params, rows, block, |host| application.init(host))
     }
 
@@ -208,11 +210,10 @@ impl<A: Application> Ledger<A> {
         block: BlockInfo,
     ) -> Option<HookFailure> {
         let failure = self.migrate(rows, block);
-        let in_force = Self::in_force(rows, block.height);
-        self.latest_rules.set(in_force.rules);
+        self.block_rules.set(self.rules_at(rows, block.height));
         self.executed.set(0);
         let hook = |host: &mut Host<'_>| self.application.begin_block(host);
-        let later = Self::run_hook("begin_block", self.params_under(in_force), rows, block, hook);
+        let later = Self::run_hook("begin_block", self.block_params(), rows, block, hook);
         failure.or(later)
     }
 
@@ -221,11 +222,12 @@ impl<A: Application> Ledger<A> {
         rows: &mut impl WriteRows,
         block: BlockInfo,
     ) -> Option<HookFailure> {
-        let in_force = Self::in_force(rows, block.height);
-        let from = in_force.follows?;
+        let rules = self.rules_at(rows, block.height);
+        let from = rules.follows?;
         let hook = |host: &mut Host<'_>| self.application.migrate(from, host);
-        let failure = Self::run_hook("migrate", self.params_under(in_force), rows, block, hook);
-        if Self::is_strict_under(in_force) {
+        let failure =
+            Self::run_hook("migrate", Self::hook_params(&self.config, rules), rows, block, hook);
+        if rules.is_strict {
             rows.set(&[PAST_RULES, &from.to_be_bytes()].concat(), Vec::new());
         }
         failure
@@ -242,7 +244,7 @@ impl<A: Application> Ledger<A> {
             rows.set(WORK, BlockUsage { refused: 0, ..usage }.value());
         }
         let hook = |host: &mut Host<'_>| self.application.end_block(host);
-        Self::run_hook("end_block", self.params_at(rows, block), rows, block, hook)
+        Self::run_hook("end_block", self.block_params(), rows, block, hook)
     }
 
     fn run_hook(
@@ -263,7 +265,7 @@ impl<A: Application> Ledger<A> {
             return Some(HookFailure { hook, reason });
         }
         let mut effects = host.finish();
-        // A hook that does nothing must write nothing, as in the releases that had no hooks.
+        // A hook that does nothing must write nothing, or old blocks would give other rows.
         if !effects.events.is_empty() {
             effects = BlockUsage::of(rows, block.height).record(&Caller::NOBODY.id, effects);
         }
@@ -286,7 +288,7 @@ impl<A: Application> Ledger<A> {
         rows: &mut impl WriteRows,
         block: BlockInfo,
     ) {
-        let params = self.params_at(rows, block);
+        let params = self.block_params();
         let mut host = Host::new(&*rows, params, Caller::NOBODY, block);
         host.slash(offender);
         let stamp = Stamp::of_slash(block.height, block.time, offender, epoch);
@@ -296,11 +298,8 @@ impl<A: Application> Ledger<A> {
         rows.keep(records, params.is_second_edition);
     }
 
-    pub(super) fn params_under(&self, in_force: InForce) -> Params {
-        Self::params(&self.config, &self.start, in_force.rules)
-    }
-
-    pub(super) fn params_at(&self, rows: &dyn ReadRows, block: BlockInfo) -> Params {
-        self.params_under(Self::in_force(rows, block.height))
+    /// Returns the parameters of a hook in the block that is being executed.
+    pub(super) const fn block_params(&self) -> Params {
+        Self::hook_params(&self.config, self.block_rules.get())
     }
 }

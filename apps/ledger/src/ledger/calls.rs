@@ -77,11 +77,10 @@ impl<A: Application> Ledger<A> {
         rules: u32,
     ) -> Result<Decoded<A::Call>, Refused<A::Error>> {
         let decoded = guarded(|| {
-            let call = match Self::is_second_edition_under(&self.start, rules) {
-                true => {
-                    ciborium::from_reader(&transaction.call[..]).ok().map(|Whole(call)| call)?
-                }
-                false => ciborium::from_reader(&transaction.call[..]).ok()?,
+            let call = if crate::rules::is_second_edition::<A>(&self.start, rules) {
+                ciborium::from_reader(&transaction.call[..]).ok().map(|Whole(call)| call)?
+            } else {
+                ciborium::from_reader(&transaction.call[..]).ok()?
             };
             if self.application.introduced_in(&call) > rules {
                 return None;

@@ -2,11 +2,9 @@
 //!
 //! A transaction can carry [`Ballots`](Ballot) instead of a call. Such a transaction pays no fee
 //! and belongs to no account. Each member tallies ballots in memory; the state changes only when a
-//! single transaction carries the ballots of a quorum. A validator on an older release treats
-//! ballots as an unknown call, so its state matches the others' until a quorum has voted using a
-//! newer release. That validator may then fall behind, but cannot cause a fork.
+//! single transaction carries the ballots of a quorum.
 //!
-//! A strict ledger has no such validators, and so also takes single ballots, which it stores.
+//! A strict ledger also takes single ballots, which it stores.
 
 use std::cell::RefCell;
 
@@ -28,7 +26,7 @@ use super::{Application, Ledger, blocks::WriteRows as _, machine::block_info, st
 use crate::{
     host::{Caller, Host},
     refused::Refused,
-    upgrades::InForce,
+    rules::Rules,
 };
 
 /// The row key of the latest election result.
@@ -150,12 +148,8 @@ impl<A: Application> Ledger<A> {
     }
 
     /// Checks that a vote, rather than the stakes, may decide the ballots' motions.
-    fn check_motions(
-        &self,
-        ballots: &[Ballot],
-        in_force: InForce,
-    ) -> Result<(), Refused<A::Error>> {
-        let may_expel = self.params_under(in_force).is_second_edition;
+    fn check_motions(&self, ballots: &[Ballot], rules: Rules) -> Result<(), Refused<A::Error>> {
+        let may_expel = rules.is_second_edition;
         let only_expels = ballots.iter().all(|ballot| ballot.motion.comes.is_none());
         let is_allowed = self.beginning().staking.is_none() || (may_expel && only_expels);
         if is_allowed { Ok(()) } else { Err(Refused::Staked) }
@@ -165,7 +159,7 @@ impl<A: Application> Ledger<A> {
     fn unbond_expelled(&self, context: &Context<'_>, before: &Validators, state: &mut State<'_>) {
         if self.beginning().staking.is_some() && before != state.validators() {
             let block = block_info(context);
-            let mut host = Host::new(&*state, self.params_at(state, block), Caller::NOBODY, block);
+            let mut host = Host::new(&*state, self.block_params(), Caller::NOBODY, block);
             let expelled = before.iter().filter(|old| state.validators().index(&old.key).is_none());
             expelled.for_each(|old| host.expel(&old.key));
             let effects = host.finish();
@@ -177,19 +171,19 @@ impl<A: Application> Ledger<A> {
     pub(crate) fn check_ballots(
         &self,
         ballots: &[Ballot],
-        in_force: InForce,
+        rules: Rules,
     ) -> Result<(), Refused<A::Error>> {
-        self.check_motions(ballots, in_force)?;
+        self.check_motions(ballots, rules)?;
         Ok(ballots.iter().try_for_each(|ballot| ballot.verify(&self.chain))?)
     }
 
     pub(super) fn check_single_ballot(
         &self,
         ballot: Ballot,
-        in_force: InForce,
+        rules: Rules,
         is_strict: bool,
     ) -> Result<(), Refused<A::Error>> {
-        self.check_ballots(&[ballot], in_force)?;
+        self.check_ballots(&[ballot], rules)?;
         let reason = "the ledger is lenient: upgrade it to `STRICT_FROM`, or use `tell_ballots`";
         if is_strict { Ok(()) } else { Err(Refused::Vote { reason: reason.to_owned() }) }
     }
@@ -200,8 +194,8 @@ impl<A: Application> Ledger<A> {
         ballot: Ballot,
         state: &mut State<'_>,
     ) -> Result<(), Refused<A::Error>> {
-        let in_force = Self::in_force(state, context.height);
-        self.check_single_ballot(ballot, in_force, Self::is_strict_under(in_force))?;
+        let rules = self.block_rules.get();
+        self.check_single_ballot(ballot, rules, rules.is_strict)?;
         let before = state.validators().clone();
         Self::count_ballot(self.chain, context, &ballot.encode(), state)?;
         self.unbond_expelled(context, &before, state);
@@ -224,7 +218,7 @@ impl<A: Application> Ledger<A> {
         (transaction, ballots): (&Transaction, &[Ballot]),
         state: &mut State<'_>,
     ) -> Result<Receipt, Refused<A::Error>> {
-        self.check_motions(ballots, Self::in_force(state, context.height))?;
+        self.check_motions(ballots, self.block_rules.get())?;
         let (epoch, validators) = (context.epoch, state.validators().clone());
         let (before, now) = (stored_election(state.get(ELECTION)), (epoch, &validators));
         let mut election = before.clone();

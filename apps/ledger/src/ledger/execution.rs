@@ -11,7 +11,7 @@
 use std::cmp::Ordering;
 
 use aether_consensus::{ReadRows, View};
-use aether_ledger_client::{Account, Address, Prices, Receipt, Transaction, refusal_row};
+use aether_ledger_client::{Account, Address, Receipt, Transaction, refusal_row};
 
 use super::{
     Application, Ledger, MAX_AHEAD, account,
@@ -25,14 +25,14 @@ use crate::{
     params::Params,
     records::{self, Movement, Stamp},
     refused::Refused,
-    upgrades::InForce,
+    rules::Rules,
 };
 
 /// The number of characters that are remembered of the reason for a refusal.
 const MAX_REASON: usize = 500;
 
 impl<A: Application> Ledger<A> {
-    /// Executes a transaction of a block.
+    /// Executes a transaction of the block that has [begun](Self::begin_block).
     pub(crate) fn execute(
         &self,
         transaction: &Transaction,
@@ -40,11 +40,10 @@ impl<A: Application> Ledger<A> {
         block: BlockInfo,
         proposer: &Address,
     ) -> Result<Receipt, Refused<A::Error>> {
-        let in_force = Self::in_force(rows, block.height);
-        let is_strict = Self::is_strict_under(in_force);
-        let must_pay = self.charges_refusal(transaction, in_force);
+        let rules = self.block_rules.get();
+        let must_pay = rules.charges_refusal(transaction);
         let caller = self.check_signed(transaction, block.time)?;
-        let call = match self.paid_call(transaction, in_force.rules) {
+        let call = match self.paid_call(transaction, rules.version) {
             Err(refused) if !must_pay || transaction.fee < self.price(transaction, 0) => {
                 return Err(refused);
             }
@@ -53,7 +52,7 @@ impl<A: Application> Ledger<A> {
         let units = call.as_ref().map_or(0, |call| call.units);
         let mut usage = BlockUsage::of(rows, block.height);
         let fits = usage.has_room(units, self.config.prices.most_work);
-        let params = Params { is_strict, ..self.params_under(in_force) };
+        let params = Self::params(&self.config, rules);
         let payee = match &self.start {
             Start::Strict { fee_recipient: Some(recipient), .. } => recipient,
             _ => proposer,
@@ -92,20 +91,9 @@ impl<A: Application> Ledger<A> {
         result
     }
 
-    /// Whether a transaction whose call is refused pays, and uses its nonce.
-    fn charges_refusal(&self, transaction: &Transaction, in_force: InForce) -> bool {
-        // Released programs reuse such a nonce. With nothing to pay or to count, their new ledgers
-        // let them, until an upgrade says otherwise.
-        let is_spared = self.start == Start::ByFirstBlock
-            && self.config.prices == Prices::default()
-            && transaction.fee == 0;
-        let began_strict = in_force.began_strict && !is_spared;
-        Self::is_strict_under(InForce { began_strict, ..in_force })
-    }
-
     /// Whether the next block would charge a transaction whose call it refuses.
     pub(crate) fn would_charge(&self, view: &View<'_>, transaction: &Transaction) -> bool {
-        self.charges_refusal(transaction, self.next_in_force(view))
+        self.next_rules(view).charges_refusal(transaction)
     }
 
     /// Checks, by trying its call, that a transaction may be proposed, either now or after its
@@ -120,7 +108,7 @@ impl<A: Application> Ledger<A> {
             match self.admit(transaction, rows, block) {
                 // These rows have yet to be migrated, so only the block can tell.
                 Err(Refused::Misread { .. } | Refused::Failed)
-                    if Self::in_force(rows, block.height).follows.is_some() =>
+                    if self.rules_at(rows, block.height).follows.is_some() =>
                 {
                     self.check_payable(view, transaction)?;
                 }
@@ -140,10 +128,10 @@ impl<A: Application> Ledger<A> {
         if is_far_future(transaction.expires, block.time) && !transaction.is_request() {
             return Err(Refused::Far);
         }
-        let in_force = Self::in_force(rows, block.height);
+        let rules = self.rules_at(rows, block.height);
         let caller = self.check_signed(transaction, block.time)?;
-        let call = self.paid_call(transaction, in_force.rules)?;
-        let host = Host::new(rows, self.dry_run(in_force), caller, block);
+        let call = self.paid_call(transaction, rules.version)?;
+        let host = Host::new(rows, self.dry_run(rules), caller, block);
         let fits = call.units <= self.config.prices.most_work;
         // The block's proposer, who receives the fee, is not known yet. Assume that it isn't the
         // sender, so that the call can't spend the fee.
@@ -158,7 +146,7 @@ impl<A: Application> Ledger<A> {
         transaction: &Transaction,
     ) -> Result<(), Refused<A::Error>> {
         let caller = self.check_signed(transaction, self.next_block(view).time)?;
-        self.paid_call(transaction, self.next_in_force(view).rules)?;
+        self.paid_call(transaction, self.next_rules(view).version)?;
         let Account { nonce, coins } = self.account(view, &caller.sender);
         let fee = transaction.fee;
         match check_nonce(transaction.nonce, nonce) {
@@ -170,26 +158,25 @@ impl<A: Application> Ledger<A> {
     /// Tries the call of a transaction that isn't signed yet. Returns the key of a row that it
     /// would take for a missing one.
     pub(crate) fn misread_by(&self, view: &View<'_>, transaction: &Transaction) -> Option<Vec<u8>> {
-        let in_force = self.next_in_force(view);
-        let call = self.decode_call(transaction, in_force.rules).ok()?;
+        let rules = self.next_rules(view);
+        let call = self.decode_call(transaction, rules.version).ok()?;
         let caller = Caller { sender: transaction.sender(), id: transaction.id(&self.chain) };
         // No block would execute such a call on these rows, and it may take any time.
-        if in_force.follows.is_some()
+        if rules.follows.is_some()
             || call.units > self.config.prices.most_work
             || self.price(transaction, call.units) > self.account(view, &caller.sender).coins
         {
             return None;
         }
-        let mut host = Host::new(view, self.dry_run(in_force), caller, self.next_block(view));
+        let mut host = Host::new(view, self.dry_run(rules), caller, self.next_block(view));
         match self.run_call(call, &mut host) {
             Err(Refused::Misread { key }) => Some(key),
             _ => None,
         }
     }
 
-    pub(super) fn dry_run(&self, in_force: InForce) -> Params {
-        let is_strict = Self::is_strict_under(in_force);
-        Params { is_dry_run: true, is_strict, ..self.params_under(in_force) }
+    pub(super) const fn dry_run(&self, rules: Rules) -> Params {
+        Params { is_dry_run: true, ..Self::params(&self.config, rules) }
     }
 
     /// Checks a transaction's signatures and its expiry.

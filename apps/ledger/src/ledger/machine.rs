@@ -30,9 +30,9 @@ impl<A: Application> StateMachine for Ledger<A> {
     /// Callers that bypass the mempool get the application's result once the transaction is final.
     fn check(&self, transaction: &Transaction, state: &View<'_>) -> Result<(), String> {
         let checked = if let Some(ballots) = self.ballots(transaction) {
-            self.check_ballots(&ballots, self.next_in_force(state))
+            self.check_ballots(&ballots, self.next_rules(state))
         } else if let Some(ballot) = single_ballot(transaction) {
-            self.check_single_ballot(ballot, self.next_in_force(state), self.is_strict(state))
+            self.check_single_ballot(ballot, self.next_rules(state), self.is_strict(state))
         } else if let Some(votes) = Votes::of(transaction) {
             self.check_rule_votes(&votes, state)
         } else {
@@ -76,7 +76,7 @@ impl<A: Application> StateMachine for Ledger<A> {
     }
 
     fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
-        let rules = self.read(state, |rows| Self::in_force(rows, context.height)).rules;
+        let rules = self.read(state, |rows| self.rules_at(rows, context.height)).version;
         let known = A::RULES;
         let height = context.height;
         let reason = || {
@@ -99,8 +99,8 @@ impl<A: Application> StateMachine for Ledger<A> {
     }
 
     fn wants_first_block_mark(&self, state: &View<'_>) -> bool {
-        let first = Self::in_force(state, 1);
-        let has_later_rules = self.config.governor.is_none() && first.rules > 1;
+        let first = self.rules_at(state, 1);
+        let has_later_rules = self.config.governor.is_none() && first.version > 1;
         self.awaits_mark(state) || first.began_strict || has_later_rules
     }
 
@@ -116,7 +116,7 @@ impl<A: Application> StateMachine for Ledger<A> {
             for (key, value) in self.genesis_rows() {
                 state.put(key, value.clone());
             }
-            if self.wants_mark && !Self::in_force(state, 1).began_strict {
+            if self.wants_mark && !self.rules_at(state, 1).is_strict {
                 tracing::warn!(
                     "the ledger began lenient, so refused calls are free until an upgrade to \
                      `Application::STRICT_FROM`"
@@ -124,7 +124,7 @@ impl<A: Application> StateMachine for Ledger<A> {
             }
         }
         self.begin_block(state, block_info(context));
-        if !Self::is_second_edition_under(&self.start, self.latest_rules.get()) {
+        if !self.block_rules.get().is_second_edition {
             records::note_covered(&mut state.local(), context.height, context.time);
         } else if let Some((key, value)) = records::note_agreed(state, context.height, context.time)
         {
@@ -158,7 +158,7 @@ impl<A: Application> StateMachine for Ledger<A> {
     }
 
     fn recovered(&self, context: &Context<'_>, state: &mut State<'_>) {
-        let params = self.params_at(state, block_info(context));
+        let params = self.block_params();
         let mut host = Host::new(&*state, params, Caller::NOBODY, block_info(context));
         host.reseat(state.validators());
         let changes = host.finish().changes;

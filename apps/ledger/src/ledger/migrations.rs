@@ -37,7 +37,7 @@ impl<A: Application> Ledger<A> {
     pub(super) fn try_migration(&self, view: &View<'_>, rules: u32) -> Option<HookFailure> {
         let block = self.next_block(view);
         self.read(view, |rows| {
-            let from = Self::in_force(rows, view.height()).rules;
+            let from = self.rules_at(rows, view.height()).version;
             let next = Upgrade { rules, height: block.height };
             let mut trial = Host::over(rows);
             trial.set(upgrades::RULES, upgrades::schedule_confirmed(rows, from, next));
@@ -47,13 +47,13 @@ impl<A: Application> Ledger<A> {
 
     /// Whether stating that a quorum has this version could release a migration that fails.
     pub(super) fn would_release_failure(&self, view: &View<'_>, quorum: u64) -> bool {
-        let now = self.next_in_force(view);
+        let now = self.next_rules(view);
         let stated = u32::try_from(quorum).unwrap_or(u32::MAX).min(A::RULES);
-        let pending = upgrades::newest(view).filter(|next| next.rules > now.rules);
+        let pending = upgrades::newest(view).filter(|next| next.rules > now.version);
         let target = pending.map_or(stated, |next| next.rules);
         // Where upgrades begin unconfirmed, a statement may be needed to hold one.
         let waits = now.began_strict || A::UNCONFIRMED_RULES.is_some();
-        if !waits || target <= now.rules || target > stated {
+        if !waits || target <= now.version || target > stated {
             return false;
         }
         if view.height() >= self.next_trial.get() && self.try_migration(view, target).is_some() {

@@ -1,8 +1,7 @@
 //! Upgrades by the validators' vote, for ledgers without a governor.
 //!
 //! As in [elections](super::elections), members tally the votes in memory, and only a transaction
-//! with the votes of a quorum changes the state. So members of an earlier release stay in step
-//! until then.
+//! with the votes of a quorum changes the state.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
@@ -67,8 +66,7 @@ impl<A: Application> Ledger<A> {
     /// Casts a validator's vote for a version of the rules, on a ledger without a governor. `key`
     /// is its node's key. Returns whether a quorum has voted, so that the version is in force.
     ///
-    /// Upgrade all members of release 0.1.0 first: they don't see the decision, and diverge. A
-    /// member that restarts forgets the votes so far, until a voter repeats this call.
+    /// A member that restarts forgets the votes so far, until a voter repeats this call.
     ///
     /// # Errors
     /// The ledger has a governor, the key is no validator's, the version is past or this program
@@ -115,7 +113,7 @@ impl<A: Application> Ledger<A> {
         if let Some(failure) = self.try_migration(view, rules) {
             return Err(rejected(format!("{failure}; correct it, restart, and vote again")));
         }
-        if self.next_in_force(view).rules == rules {
+        if self.next_rules(view).version == rules {
             return Ok(None);
         }
         let motion = self.motion(view, view.height(), rules)?;
@@ -137,7 +135,7 @@ impl<A: Application> Ledger<A> {
         if let Some(governor) = self.config.governor {
             return Err(rejected(format!("the ledger's governor, {governor}, schedules upgrades")));
         }
-        let current = Self::in_force(rows, height + 1).rules;
+        let current = self.rules_at(rows, height + 1).version;
         if rules <= current {
             return Err(rejected(format!("version {rules} is not above the current {current}")));
         }
@@ -178,7 +176,7 @@ impl<A: Application> Ledger<A> {
             return Err(Refused::Undecided);
         }
         let next = Upgrade { rules: votes.rules, height: height + 1 };
-        let row = upgrades::schedule_confirmed(state, Self::in_force(state, height).rules, next);
+        let row = upgrades::schedule_confirmed(state, self.rules_at(state, height).version, next);
         state.put(upgrades::RULES, row);
         Ok(())
     }

@@ -62,11 +62,11 @@ pub(crate) async fn check_quorum<A: Application>(
 impl<A: Application> Ledger<A> {
     /// Tries a call. Returns the validators after it, if it succeeds and changes them.
     fn validators_after(&self, view: &View<'_>, transaction: &Transaction) -> Option<Validators> {
-        let in_force = self.next_in_force(view);
-        let call = self.decode_call(transaction, in_force.rules).ok()?;
+        let rules = self.next_rules(view);
+        let call = self.decode_call(transaction, rules.version).ok()?;
         let caller = Caller { sender: transaction.sender(), id: transaction.id(&self.chain) };
         self.read(view, |rows| {
-            let mut host = Host::new(rows, self.dry_run(in_force), caller, self.next_block(view));
+            let mut host = Host::new(rows, self.dry_run(rules), caller, self.next_block(view));
             self.run_call(call, &mut host).ok()?;
             staking::elect(&host).filter(|next| staking::elect(rows).as_ref() != Some(next))
         })

@@ -1,7 +1,7 @@
 //! Which blocks a member has the records of.
 //!
-//! It lacks those of the first edition's blocks that an earlier release has applied, or that a
-//! snapshot has skipped.
+//! It lacks those of the first edition's blocks that it has applied without keeping records, or
+//! that a snapshot has skipped.
 
 use aether_consensus::{LocalRows, ReadRows};
 use serde::{Deserialize, Serialize};

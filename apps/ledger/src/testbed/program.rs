@@ -8,7 +8,8 @@ use crate::{
         Application, Ledger,
         blocks::{HookFailure, Rows, WriteRows as _, rows_of},
     },
-    upgrades::{self, InForce, Upgrade},
+    rules::Rules,
+    upgrades::{self, Upgrade},
 };
 
 /// A final block. The one at height 0 writes the initial rows.
@@ -31,7 +32,7 @@ pub(super) struct Executed {
 
 pub(super) trait Program {
     fn newest_rules(&self) -> u32;
-    fn rules_at(&self, rows: &Rows, height: u64) -> InForce;
+    fn rules_at(&self, rows: &Rows, height: u64) -> Rules;
     /// Whether a block that states these rules of a quorum would hold or release an upgrade.
     fn would_reschedule(&self, rows: &Rows, height: u64, quorum_rules: u64) -> bool;
     fn failure_before(&self, rows: &Rows, block: BlockInfo) -> Option<HookFailure>;
@@ -46,8 +47,8 @@ impl<A: Application> Program for Ledger<A> {
         A::RULES
     }
 
-    fn rules_at(&self, rows: &Rows, height: u64) -> InForce {
-        Self::in_force(rows, height)
+    fn rules_at(&self, rows: &Rows, height: u64) -> Rules {
+        Self::rules_at(self, rows, height)
     }
 
     fn would_reschedule(&self, rows: &Rows, height: u64, quorum_rules: u64) -> bool {
@@ -86,7 +87,7 @@ impl<A: Application> Program for Ledger<A> {
             results.push(result.map_err(|refused| refused.to_string()));
         }
         if let Some(rules) = block.upgrade {
-            let before = Self::in_force(&rows, height).rules;
+            let before = Self::rules_at(self, &rows, height).version;
             let row = upgrades::schedule(&rows, before, Upgrade { rules, height: height + 1 });
             rows.set(upgrades::RULES, row);
         }

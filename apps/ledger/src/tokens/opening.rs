@@ -31,9 +31,8 @@ pub enum OpenError {
 /// This is [`Ledger::new`], [`Group::open`] and [`Mempool::open`] in one call. The future is boxed,
 /// so your crate doesn't compile the group's driver.
 ///
-/// The `aether` program opens its ledgers this way. Unless their genesis is a
-/// [`Setup`](crate::Setup), some of several validators may run release 0.1.0, so they begin
-/// lenient.
+/// The `aether` program opens its ledgers this way. One with several validators begins lenient,
+/// unless its genesis is a [`Setup`](crate::Setup).
 ///
 /// # Errors
 /// The genesis is of something else, or the group can't be opened.

@@ -12,6 +12,7 @@ mod editions;
 mod escrow;
 mod founding;
 mod gateway;
+mod histories;
 mod members;
 mod mempool;
 mod migrations;

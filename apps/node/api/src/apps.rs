@@ -50,9 +50,6 @@ pub struct App {
     /// The names of the group links that can still be used.
     #[serde(default)]
     pub group_links: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// What the node serves as an app.
@@ -122,9 +119,6 @@ pub struct AppGrant {
     pub id: String,
     /// Whether the app may write too.
     pub write: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Something that an app asks for.
@@ -138,9 +132,6 @@ pub struct AppRequest {
     pub write: bool,
     /// Whether the app's ticket brings it. Otherwise a grant is of this node's own of that name.
     pub is_offered: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A ticket for an app.
@@ -153,9 +144,6 @@ pub struct AppTicket {
     /// The name under which to serve the app. Default: the publisher's.
     #[serde(default)]
     pub name: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The lasting link of an app.
@@ -164,9 +152,6 @@ pub struct AppLink {
     /// The link. Whoever has it gets the app's current and later tickets.
     #[schema(example = "applink-...")]
     pub link: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// An invite to one app.
@@ -174,9 +159,6 @@ pub struct AppLink {
 pub struct AppInvite {
     /// The secret link that the visitor opens.
     pub link: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The terms on which anybody may use an app without an invite.
@@ -193,21 +175,11 @@ pub struct AppDoor {
     pub rate: u32,
     /// The most visitors who can sign up.
     pub max_visitors: u32,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl Default for AppDoor {
     fn default() -> Self {
-        Self {
-            public: Vec::new(),
-            sign_up: false,
-            quota: 10 << 20,
-            rate: 60,
-            max_visitors: 10_000,
-            _non_exhaustive: (),
-        }
+        Self { public: Vec::new(), sign_up: false, quota: 10 << 20, rate: 60, max_visitors: 10_000 }
     }
 }
 
@@ -220,7 +192,4 @@ pub struct AppVisitor {
     pub name: String,
     /// The bytes that count against the visitor's quota.
     pub used_bytes: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

@@ -20,9 +20,6 @@ pub struct Attachment {
     pub is_local: bool,
     /// The ids of files that were put under this name concurrently, and that this one hides.
     pub conflicts: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A page of a space's files.
@@ -32,7 +29,4 @@ pub struct AttachmentPage {
     pub attachments: Vec<Attachment>,
     /// If there may be more, the `after` of the next page.
     pub next: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

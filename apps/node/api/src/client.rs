@@ -297,8 +297,16 @@ impl Client {
         Ok(self.http.request(method, url))
     }
 
+    /// Sends an ordinary request, and decodes the response.
+    pub async fn fetch<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+    ) -> Result<T, ClientError> {
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
     /// Sends an ordinary request, and discards the response.
-    pub(crate) async fn done(&self, request: RequestBuilder) -> Result<(), ClientError> {
+    pub async fn done(&self, request: RequestBuilder) -> Result<(), ClientError> {
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 
@@ -346,7 +354,8 @@ impl Client {
         exact_json::read(&bytes).map_err(|error| self.foreign(error.to_string()))
     }
 
-    pub(crate) async fn events<T: DeserializeOwned + Send + 'static>(
+    /// Sends a request whose response is a stream of events.
+    pub async fn events<T: DeserializeOwned + Send + 'static>(
         &self,
         request: RequestBuilder,
     ) -> Result<Events<T>, ClientError> {

@@ -15,9 +15,6 @@ pub struct LogLevel {
     pub configured: String,
     /// The seconds until the configured filter is in effect again, if a change has a time limit.
     pub remaining_seconds: Option<f64>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A change of what the node logs.
@@ -39,9 +36,6 @@ pub struct AuditLog {
     pub entries: Vec<AuditEntry>,
     /// The number of entries that could not be written since the node started.
     pub lost: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// One request to the API.
@@ -69,9 +63,6 @@ pub struct AuditEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub lost_before: Option<u64>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Why a request is in the audit log. Each kind has files of its own.

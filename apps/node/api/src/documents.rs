@@ -86,11 +86,8 @@ pub struct AuthoredChange {
     /// The change.
     #[serde(flatten)]
     pub change: DocumentChange,
-    /// Who made it. An older node doesn't say.
+    /// Who made it, if that is known.
     pub user: Option<crate::spaces::SpaceUser>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A document update. Each variant is sent as a server-sent event named after the variant.

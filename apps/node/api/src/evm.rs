@@ -33,17 +33,13 @@ pub struct NewChain {
     pub governor: Option<String>,
     /// How long past state stays readable. Default: 7 days.
     pub history_seconds: Option<u64>,
-    /// The version of the rules. Default: the latest that all nodes of the mesh have, or that the
-    /// request needs.
+    /// The version of the rules. It can only be the latest, which is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<u64>,
     /// What else holds from the start, written as in a vote. A list counts only with
     /// `senders=listed` or `deployers=listed`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub decisions: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl NewChain {
@@ -59,7 +55,6 @@ impl NewChain {
             history_seconds: None,
             rules: None,
             decisions: Vec::new(),
-            _non_exhaustive: (),
         }
     }
 }
@@ -112,9 +107,6 @@ pub struct Chain {
     pub rpc: Option<String>,
     /// The argument of viem's `defineChain`.
     pub viem: Value,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A call of Ethereum's JSON-RPC.
@@ -126,9 +118,6 @@ pub struct ChainQuery {
     /// Its parameters.
     #[serde(default)]
     pub params: Vec<Value>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A proof about a chain, which `aether evm verify` checks with only the chain's ticket.
@@ -139,7 +128,4 @@ pub struct ChainProof {
     pub row: String,
     /// For a receipt, the nodes of the header's tries that lead to it and to its transaction.
     pub inclusion: Option<Value>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

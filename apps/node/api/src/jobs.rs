@@ -53,9 +53,6 @@ pub struct Job {
     pub failure: Option<JobLogEntry>,
     /// The output of a job that succeeded, until it expires or is deleted.
     pub result: Option<JobResult>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The progress of one phase of a job.
@@ -261,7 +258,6 @@ impl From<JobStatus> for Job {
                 heading: result.heading.into(),
                 notes: result.notes,
             }),
-            _non_exhaustive: (),
         }
     }
 }

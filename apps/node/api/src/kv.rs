@@ -83,9 +83,6 @@ pub struct KvLocks {
     pub leases: Vec<KvLease>,
     /// Whether no lock and no lease was left out.
     pub is_complete: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A lock or an election, made of keys of the form `NAME/LEASE` as in etcd's recipes.
@@ -99,9 +96,6 @@ pub struct KvLock {
     pub waiters: Vec<KvContender>,
     /// Number of all waiters.
     pub waiting: usize,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The holder of a lock, or a waiter for it.
@@ -114,9 +108,6 @@ pub struct KvContender {
     pub token: i64,
     /// What the contender proposes in an election; empty for a lock.
     pub value: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A lease.
@@ -131,9 +122,6 @@ pub struct KvLease {
     pub renewed_ms: Option<u64>,
     /// Up to 10 of the keys that end with the lease.
     pub keys: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The store that listeners and commands use when none is named.

@@ -345,9 +345,6 @@ pub struct LedgerFees {
     /// The payment, unless the fees didn't cover its own.
     #[schema(value_type = Option<String>)]
     pub id: Option<TransactionId>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Query parameters of a ledger read.

@@ -1,12 +1,9 @@
 //! The JSON types of the `aether` program's HTTP API, and its client.
 //!
 //! Only the program's own crates use them. They have a crate of their own because Rust requires all
-//! methods of [`Client`](client::Client) in one crate. For each feature,
-//! `NAME.rs` has its types and `NAME/client.rs` its methods.
-//!
-//! The program's other crates must build these types, which `#[non_exhaustive]` would forbid. So a
-//! struct that may gain fields has the hidden field `_non_exhaustive` instead. Like all that is
-//! `#[doc(hidden)]`, it is only for those crates.
+//! methods of [`Client`](client::Client) in one crate. For each feature, `NAME.rs` has its types
+//! and `NAME/client.rs` its methods. A feature that only its own commands call has its types beside
+//! its routes instead, and uses [`request`](client::Client::request).
 
 pub mod access;
 pub mod apps;
@@ -27,7 +24,6 @@ pub mod metrics;
 pub mod node;
 pub mod overview;
 pub mod people;
-pub mod pipelines;
 pub mod pmaps;
 pub mod problem;
 pub mod queues;

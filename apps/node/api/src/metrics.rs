@@ -14,9 +14,6 @@ pub struct MetricsHistory {
     pub times: Vec<u64>,
     /// The series. A node always has the same ones, in the same order.
     pub series: Vec<MetricsSeries>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// One line of a chart.
@@ -33,7 +30,4 @@ pub struct MetricsSeries {
     pub page: String,
     /// One value for each of the `times`; `null` where there was nothing to measure.
     pub values: Vec<Option<f64>>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

@@ -33,9 +33,6 @@ pub struct Overview {
     pub links: Vec<OverviewLink>,
     /// The last 200 events, the newest first.
     pub events: Vec<OverviewEvent>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Something that is wrong. A finding that many nodes make is one problem.
@@ -56,9 +53,6 @@ pub struct OverviewProblem {
     pub advice: Option<String>,
     /// When this node first saw the problem, in milliseconds since 1970.
     pub since: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// How bad a problem is.
@@ -108,9 +102,6 @@ pub struct OverviewNode {
     pub disk_free_bytes: Option<u64>,
     /// What the node is the leader of, such as `store default`.
     pub leads: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Whether a node is up.
@@ -141,7 +132,7 @@ pub enum OverviewAnswer {
     Silent,
     /// The node's `dashboard.viewers` doesn't include this node.
     Refused,
-    /// The node runs an older release, or a program other than `aether`.
+    /// The node runs a program other than `aether`.
     Unsupported,
 }
 
@@ -161,9 +152,6 @@ pub struct OverviewLink {
     /// If the link is cut one way: the node, `a` or `b`, that no longer hears the other.
     #[schema(value_type = Option<String>)]
     pub deaf: Option<PeerId>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// How two nodes are connected.
@@ -193,9 +181,6 @@ pub struct OverviewEvent {
     pub peer: Option<PeerId>,
     /// A description, with the node's name.
     pub says: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// What happened. The last three are noticed only while somebody looks.
@@ -241,7 +226,4 @@ pub struct Gathered {
     pub age_seconds: Option<f64>,
     /// Whether that answer is more than ten seconds old, or a later request has failed.
     pub stale: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

@@ -23,9 +23,6 @@ pub struct Person {
     pub nodes: Vec<PersonNode>,
     /// The private spaces that follow the person, by name.
     pub spaces: Vec<PersonSpace>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A person's device or keeper.
@@ -47,9 +44,6 @@ pub struct PersonNode {
     /// Its addresses, while it is online.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<Multiaddr>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// One of a person's spaces.
@@ -61,9 +55,6 @@ pub struct PersonSpace {
     pub name: String,
     /// Whether the person's words own the space.
     pub is_owned: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Parameters for creating a person.
@@ -83,9 +74,6 @@ pub struct PersonCreated {
     pub person: Person,
     /// The twelve recovery words. The node doesn't store them.
     pub words: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Parameters for a link code.
@@ -104,9 +92,6 @@ pub struct LinkCode {
     pub code: String,
     /// How long it works.
     pub expires_in_seconds: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Parameters for redeeming a link code.
@@ -142,7 +127,4 @@ pub struct SpaceReport {
     pub problem: Option<String>,
     /// The members that a removed device has let in. They stay, so the user should check them.
     pub admitted: Vec<SpaceParticipant>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

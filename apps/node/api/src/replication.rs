@@ -49,9 +49,6 @@ pub struct Replication {
     /// The members of a store or broker, or the nodes of a map. Groups and ledgers list theirs at
     /// `/v1/groups/{group}/members`.
     pub members: Vec<Replica>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A kind of service that is replicated by consensus.
@@ -114,9 +111,6 @@ pub struct Replica {
     /// Whether this member can be stopped or wiped now without losing availability or data,
     /// provided that the other members keep running.
     pub may_stop: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The state of a [`Replica`].
@@ -138,8 +132,7 @@ pub enum ReplicaState {
     NoCopy,
     /// The node doesn't respond.
     Down,
-    /// The member or its leader runs an older release that doesn't report health, or this node
-    /// can't reach the member's leader.
+    /// The member or its leader hasn't reported its health, or this node can't reach that leader.
     Unknown,
 }
 

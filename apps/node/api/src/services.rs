@@ -74,9 +74,6 @@ pub struct CalledService {
     pub service: String,
     /// Up to 64 instances: those with an open breaker first, then the busiest.
     pub instances: Vec<CalledInstance>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// An instance of a service, as this node's load balancer sees it.
@@ -93,7 +90,4 @@ pub struct CalledInstance {
     /// Whether the circuit breaker is open: after repeated failures, the instance gets only probes
     /// until one succeeds.
     pub is_breaker_open: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

@@ -194,9 +194,6 @@ pub struct SpaceContents {
     pub documents: Vec<String>,
     /// Whether a list was cut off at 10,000 names.
     pub is_truncated: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A page of a map.
@@ -221,9 +218,6 @@ pub struct MapChanges {
     pub position: u64,
     /// The changed keys, unless they are unknown or too many.
     pub changes: Option<Vec<MapChange>>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A key that has changed.
@@ -234,9 +228,6 @@ pub struct MapChange {
     /// Its current value. The field is missing if the key was removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<Value>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// An atomic batch of changes to a map.
@@ -329,12 +320,9 @@ pub struct SpaceSync {
     pub peers: Vec<SpacePeer>,
     /// Problems that hold entries back, such as wrong clocks.
     pub warnings: Vec<String>,
-    /// The size of the space on this node. Earlier releases don't say.
+    /// The size of the space on this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<SpaceBytes>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// How much this node has of one feed: the entries of one author and incarnation.
@@ -349,9 +337,6 @@ pub struct SpaceTip {
     pub number: u64,
     /// Whether the author signed two entries with the same number.
     pub is_forked: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// This node's sync session with a peer.
@@ -371,7 +356,4 @@ pub struct SpacePeer {
     /// Whether entries that the peer had at the last comparison have yet to arrive.
     #[serde(default)]
     pub is_ahead: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

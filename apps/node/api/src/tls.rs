@@ -81,7 +81,7 @@ struct PemPair {
 }
 
 /// Whether a stored certificate is due for renewal. `stored` starts at the line with the creation
-/// time. Certificates from earlier releases have no such line and no expiry.
+/// time. A certificate without that line has no expiry, and is due.
 fn is_due(stored: &[u8], now: Wall) -> bool {
     let line = stored
         .strip_prefix(TIME.as_bytes())

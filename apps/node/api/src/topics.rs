@@ -106,9 +106,6 @@ pub struct TopicStatus {
     pub received: u64,
     /// Number of other nodes' messages that were lost and couldn't be repaired.
     pub missed: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// How a topic's recent envelopes reached this node.
@@ -120,9 +117,6 @@ pub struct TopicArrivals {
     pub since_ms: u64,
     /// The last 256 envelopes since then, oldest first.
     pub envelopes: Vec<TopicArrival>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The first valid copy of an envelope. It holds the messages of this `author` and `life` whose
@@ -149,9 +143,6 @@ pub struct TopicArrival {
     /// The neighbour that sent it; `null` if this node published it.
     #[schema(value_type = Option<String>)]
     pub from: Option<PeerId>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// How an envelope reached a node.

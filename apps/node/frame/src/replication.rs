@@ -86,7 +86,7 @@ pub fn concern(
     summary: String,
     advice: String,
 ) -> ReplicaConcern {
-    ReplicaConcern { kind, peer: member.map(peer_id), summary, advice, _non_exhaustive: () }
+    ReplicaConcern { kind, peer: member.map(peer_id), summary, advice }
 }
 
 impl Verdict {
@@ -199,7 +199,6 @@ impl<'a> Subject<'a> {
             is_fetching_blocks: false,
             has_last_copy: false,
             members: Vec::new(),
-            _non_exhaustive: (),
         }
     }
 
@@ -257,7 +256,6 @@ impl<'a> Subject<'a> {
             state: replica_state(member.state),
             behind: member.lag,
             may_stop: false,
-            _non_exhaustive: (),
         }
     }
 }
@@ -326,7 +324,7 @@ pub fn spare_text(spare: usize) -> String {
 }
 
 /// Returns the other nodes of the mesh that are in another group of the same kind and name.
-pub async fn namesakes(node: &Node, cluster: Cluster<'_>) -> Result<Vec<PeerId>, Problem> {
+pub async fn name_conflicts(node: &Node, cluster: Cluster<'_>) -> Result<Vec<PeerId>, Problem> {
     let Some(namespace) = cluster.kind.namespace else { return Ok(Vec::new()) };
-    Ok(namespace.namesakes(node, cluster.name).await?.iter().map(peer_id).collect())
+    Ok(namespace.name_conflicts(node, cluster.name).await?.iter().map(peer_id).collect())
 }

@@ -30,7 +30,7 @@ use self::{
 };
 
 /// Keeps a testnet's node to its seeds. After a move, its former ports may belong to a testnet with
-/// the same keys: a copy of the folder, or another one that an earlier release made.
+/// the same keys: a copy of the folder, or one whose manifest has version 1.
 pub fn configure(config: &mut Config) {
     config.remembers_peers &= Folder::of_supervisor().is_none();
 }

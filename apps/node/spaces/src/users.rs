@@ -52,13 +52,13 @@ pub fn own_user(node: PeerId, person: Option<(PeerId, String)>) -> SpaceUser {
         let id = node.to_string();
         (node, format!("node {}", &id[id.len().saturating_sub(SHORT_ID)..]))
     });
-    SpaceUser { id: id.to_string(), name, node, is_guest: false, _non_exhaustive: () }
+    SpaceUser { id: id.to_string(), name, node, is_guest: false }
 }
 
 /// Describes a guest, given the key by which its node knows it.
 pub fn guest_user(node: PeerId, guest: &str) -> SpaceUser {
     let name = guest_name(guest).to_owned();
-    SpaceUser { id: format!("{node}/{guest}"), name, node, is_guest: true, _non_exhaustive: () }
+    SpaceUser { id: format!("{node}/{guest}"), name, node, is_guest: true }
 }
 
 /// Returns the key of a further guest with this name.

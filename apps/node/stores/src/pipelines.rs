@@ -4,6 +4,7 @@ pub mod cli;
 pub(crate) mod commands;
 pub mod csv;
 mod routes;
+mod types;
 
 use std::time::Duration;
 

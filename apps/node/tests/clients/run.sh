@@ -9,7 +9,7 @@
 set -euo pipefail
 
 if ! command -v npm >/dev/null || ! python3 -c 'import sys, venv; sys.exit(sys.version_info < (3, 11))'; then
-    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/clients \
+    "$(dirname "$0")/../../../../testkit/checks/omit.sh" judges/clients \
         "npm, and Python 3.11 with venv, are needed"
     exit 77
 fi

@@ -7,7 +7,7 @@
 # `aether`.
 set -eu
 if ! command -v npm >/dev/null || ! command -v chromium >/dev/null; then
-    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/explorer \
+    "$(dirname "$0")/../../../../testkit/checks/omit.sh" judges/explorer \
         "npm and chromium are needed"
     exit 77
 fi

@@ -11,7 +11,7 @@ mod strict;
 use std::{path::Path, process::Stdio};
 
 use aether_core::SecretKey;
-use aether_ledger::{Address, Signers, tokens::Call};
+use aether_ledger::{Address, GenesisConfig, Signers, tokens::Call};
 use aether_node_api::{
     client::Client,
     ledgers::{LedgerAccount, LedgerPayment, LedgerStanding, LedgerTransaction},
@@ -32,6 +32,13 @@ fn done(node: &Node, arguments: &[&str]) -> String {
     let done = run(node, arguments);
     assert!(done.status.success(), "{arguments:?}: {}", stderr(&done));
     stdout(&done).trim().to_owned()
+}
+
+/// Founds a lenient ledger as `init` would found a new one with these flags. Returns its ticket.
+async fn init_lenient(node: &Node, name: &str, flags: &[&str]) -> String {
+    done(node, &[&["init", "template"], flags].concat());
+    let lenient = |bytes: &[u8]| GenesisConfig::decode(bytes).expect("a ledger").encode_lenient();
+    crate::stored_forms::found_copy(node, name, lenient).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

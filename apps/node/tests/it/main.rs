@@ -50,6 +50,7 @@ mod settings;
 mod sites;
 mod spaces;
 mod standing;
+mod stored_forms;
 mod stores;
 mod support;
 mod testnet;

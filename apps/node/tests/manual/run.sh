@@ -10,7 +10,7 @@
 # AETHER_BUILT names a folder with an `aether` that is built already.
 set -euo pipefail
 if ! unshare -rnpf --mount-proc true 2>/dev/null; then
-    "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/manual \
+    "$(dirname "$0")/../../../../testkit/checks/omit.sh" judges/manual \
         "unshare is needed, and to be allowed to use it"
     exit 77
 fi

@@ -7,7 +7,7 @@
 here=$(cd "$(dirname "$0")" && pwd)
 for tool in promtool prometheus curl jq; do
     if ! command -v "$tool" >/dev/null; then
-        "$(dirname "$0")/../../../../testnet/checks/omit.sh" judges/monitoring "$tool is needed"
+        "$(dirname "$0")/../../../../testkit/checks/omit.sh" judges/monitoring "$tool is needed"
         exit 77
     fi
 done

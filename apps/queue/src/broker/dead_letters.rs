@@ -1,8 +1,7 @@
 //! The limits of the dead-letter stream.
 //!
 //! The state machine creates the stream without limits, and stores dead letters even beyond the
-//! quota. The leader sets the limits as ordinary stream settings, so that members on older releases
-//! enforce them too.
+//! quota. The leader sets the limits as ordinary stream settings.
 //!
 //! An update without `max_bytes` keeps the limits that it doesn't name. The default size rises with
 //! the quota. If you lower the quota to less than twice the configured size, the size returns to

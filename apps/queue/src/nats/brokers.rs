@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// before it switches to another broker. This is longer than a node takes to restart.
 const FAILOVER_DELAY: Duration = Duration::from_secs(15);
 
-/// A server's announcement of the broker it uses. Servers of earlier releases don't send one.
+/// A server's announcement of the broker it uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Claim {

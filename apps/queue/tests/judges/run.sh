@@ -34,7 +34,7 @@ all) set -- core recorded use crash python rust ;;
 esac
 
 missing() {
-    "$root/testnet/checks/omit.sh" judges/queue "$1 is needed"
+    "$root/testkit/checks/omit.sh" judges/queue "$1 is needed"
     exit 77
 }
 

@@ -1,9 +1,8 @@
 //! Detection of a table's form from its first rows.
 //!
-//! UTF-8 and UTF-16 are recognized even with `--encoding`, so files may differ. In a TSV whose rows
-//! make sense only without quoting, quotes are ordinary text. Names of columns match in any case.
-//! If a later row could be the header too, `--header-line` is needed. With that flag, the names of
-//! `--columns` replace those in the header.
+//! In a TSV whose rows make sense only without quoting, quotes are ordinary text. Names of columns
+//! match in any case. If a later row could be the header too, `--header-line` is needed. With that
+//! flag, the names of `--columns` replace those in the header.
 
 use std::cmp::Reverse;
 

@@ -62,9 +62,7 @@ fn a_table_is_the_same_map_however_it_is_saved() {
     ] {
         let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let marked = ["\u{feff}", text].concat();
-        for bytes in
-            [text.as_bytes(), marked.as_bytes(), &wide, &[&b"\xff\xfe"[..], &wide].concat()]
-        {
+        for bytes in [text.as_bytes(), marked.as_bytes(), &[&b"\xff\xfe"[..], &wide].concat()] {
             let (found, _) = read(bytes).unwrap();
             assert_eq!(found, expected, "{text:?}");
         }

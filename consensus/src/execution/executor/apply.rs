@@ -103,7 +103,7 @@ impl Execution {
                 changed.insert(id.session);
             }
             match item {
-                Item::Lot { id, expires, commands } => {
+                Item::Batch { id, expires, commands } => {
                     let (block, mut replies) = (*block.hash(), pool.finish_batch(&id));
                     let lot = FinalBatch { context: &context, block, index, expires, commands };
                     let outcomes = lot.apply(&*self.machine, &mut self.assembler, &mut state);

@@ -57,7 +57,7 @@ impl Execution {
 
     fn is_wanted(&self, stated: QuorumRules, payload: &Payload) -> bool {
         let batches = payload.iter().filter_map(|(item, _)| match Item::decode(item) {
-            Ok(Item::Lot { commands, .. }) => Some(commands.iter()),
+            Ok(Item::Batch { commands, .. }) => Some(commands.iter()),
             _ => None,
         });
         let state = View::new(&self.rows, self.height);

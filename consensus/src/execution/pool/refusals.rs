@@ -87,7 +87,7 @@ impl Pool {
     ) {
         if self.replies.contains_key(&id)
             && let Some(entry) = self.entries.get(&id)
-            && let Ok(Item::Lot { commands, .. }) = Item::decode(&entry.bytes)
+            && let Ok(Item::Batch { commands, .. }) = Item::decode(&entry.bytes)
             && let Some(reason) = refusal_of(commands)
         {
             self.withdraw(id, reason);

@@ -218,7 +218,7 @@ pub(super) fn preparer(machine: &dyn Machine) -> Option<links::Prepare> {
         // The driver reports malformed frames.
         let items = frames.iter().flat_map(|bytes| pool::items(bytes).map_while(Result::ok));
         let batches = items.filter_map(|(_, item)| match item {
-            Item::Lot { commands, .. } => Some(commands.iter()),
+            Item::Batch { commands, .. } => Some(commands.iter()),
             _ => None,
         });
         prepare(&mut batches.flatten());

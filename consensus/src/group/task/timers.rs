@@ -79,9 +79,9 @@ impl Driver {
         match timer {
             Timer::Tick => {
                 self.next_tick = now() + TICK;
-                self.tend_chain();
-                self.tend_standing();
-                self.tend_commands();
+                self.maintain_chain();
+                self.maintain_standing();
+                self.maintain_commands();
             }
             Timer::SyncChain => {
                 if let Some(view) = self.writer.take_unsynced() {
@@ -101,7 +101,7 @@ impl Driver {
     }
 
     /// Retries what has kept blocks from being applied, pruned or fetched.
-    fn tend_chain(&mut self) {
+    fn maintain_chain(&mut self) {
         self.poll_snapshot();
         self.apply();
         self.prune_backlog();
@@ -114,7 +114,7 @@ impl Driver {
     }
 
     /// Compares this member with its peers, now that its chain is as long as it gets.
-    fn tend_standing(&mut self) {
+    fn maintain_standing(&mut self) {
         self.note_lag();
         self.compare();
         self.fetch_reported_blocks();
@@ -129,7 +129,7 @@ impl Driver {
     }
 
     /// Expires and repeats commands by the time that was just trusted, and asks for blocks.
-    fn tend_commands(&mut self) {
+    fn maintain_commands(&mut self) {
         let status = self.status();
         self.metrics.update(&status);
         if self.pool.expire(self.time(), &self.probe.poll(&status)) {

@@ -80,7 +80,7 @@ fn a_voter_that_is_not_current_is_the_only_one_that_may_stop() {
         // In these cases, the leader still considers node 2 active.
         (three().found(2, Finding::Down), Down),
         (three().found(2, Finding::NoCopy), NoCopy),
-        (three().found(2, Finding::Namesake), NoCopy),
+        (three().found(2, Finding::NameConflict), NoCopy),
         (three().reporting(2, |report| report.replica.incarnation = 3), NoCopy),
         (three().reporting(2, |report| report.is_running = false), Stopped),
         (three().reporting(2, |report| report.is_writable = false), DiskFull),

@@ -168,7 +168,8 @@ mod tests {
         let mut batch = Vec::new();
         Commands::push(&mut batch, b"one");
         vec![
-            Item::Lot { id: id(1), expires: 9, commands: Commands::read(&batch).unwrap() }.encode(),
+            Item::Batch { id: id(1), expires: 9, commands: Commands::read(&batch).unwrap() }
+                .encode(),
             Item::Evidence(Evidence::new(one, other).unwrap()).encode(),
             Item::Barrier { id: id(2), expires: 9 }.encode(),
         ]

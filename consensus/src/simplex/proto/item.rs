@@ -36,7 +36,7 @@ pub struct CommandBatchId {
 pub enum Item<'a> {
     /// A batch of commands that one member submitted together, which amortizes the per-item
     /// overhead.
-    Lot {
+    Batch {
         /// The batch's id.
         id: CommandBatchId,
         /// The expiry time. A block skips the batch if the block's timestamp is after this time, or
@@ -61,7 +61,7 @@ impl<'a> Item<'a> {
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(64);
         match self {
-            Self::Lot { id, expires, commands } => {
+            Self::Batch { id, expires, commands } => {
                 write_id(writer.u8(1), id, *expires).slice(commands.0);
             }
             Self::Barrier { id, expires } => drop(write_id(writer.u8(2), id, *expires)),
@@ -79,7 +79,7 @@ impl<'a> Item<'a> {
         match reader.u8()? {
             1 => {
                 let (id, expires) = read_id(&mut reader)?;
-                Ok(Self::Lot { id, expires, commands: Commands::read(reader.rest())? })
+                Ok(Self::Batch { id, expires, commands: Commands::read(reader.rest())? })
             }
             2 => {
                 let (id, expires) = read_id(&mut reader)?;
@@ -100,7 +100,9 @@ impl<'a> Item<'a> {
     /// Returns the id and expiry of a batch or barrier.
     pub const fn id(&self) -> Option<(CommandBatchId, u64)> {
         match self {
-            Self::Lot { id, expires, .. } | Self::Barrier { id, expires } => Some((*id, *expires)),
+            Self::Batch { id, expires, .. } | Self::Barrier { id, expires } => {
+                Some((*id, *expires))
+            }
             Self::Evidence(_) => None,
         }
     }
@@ -143,7 +145,7 @@ impl<'a> Commands<'a> {
                 break;
             }
             if total > MAX_LOT {
-                return Err(ItemError::Lot);
+                return Err(ItemError::Batch);
             }
         }
         Ok(Self(bytes))
@@ -192,7 +194,7 @@ pub enum ItemError {
     },
     /// A batch has further commands after reaching its size limit.
     #[error("command batch too large: it continues after exceeding 65,536 bytes")]
-    Lot,
+    Batch,
     /// The kind byte is unknown.
     #[error("unknown block item kind {kind}")]
     Kind {
@@ -223,8 +225,8 @@ mod tests {
         let (one, three) = (Commands::read(&one).unwrap(), Commands::read(&three).unwrap());
         assert_eq!(three.iter().collect::<Vec<_>>(), [&[1, 2, 3][..], &[], &[7; 300]]);
         let items = [
-            Item::Lot { id, expires: 5, commands: one },
-            Item::Lot { id, expires: 5, commands: three },
+            Item::Batch { id, expires: 5, commands: one },
+            Item::Batch { id, expires: 5, commands: three },
             Item::Barrier { id, expires: 6 },
         ];
         for item in items {
@@ -235,7 +237,7 @@ mod tests {
         // A full batch cannot have further commands.
         let half = [0; MAX_LOT / 2 + 1];
         assert!(Commands::read(&batch(&[&half, &half])).is_ok());
-        assert_eq!(Commands::read(&batch(&[&half, &half, &[]])), Err(ItemError::Lot));
+        assert_eq!(Commands::read(&batch(&[&half, &half, &[]])), Err(ItemError::Batch));
         assert!(Commands::read(&batch(&[&[0; MAX_COMMAND]])).is_ok());
         let long = [&[0x81, 0x80, 0x04][..], &[0; MAX_COMMAND + 1]].concat();
         assert_eq!(Commands::read(&long), Err(ItemError::Long { len: MAX_COMMAND + 1 }));

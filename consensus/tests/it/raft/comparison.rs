@@ -175,7 +175,7 @@ async fn fork_from_a_learner(name: &'static str, copy_knows_learner: bool) {
     }
     let new = RaftGroup::recover(mesh.node(1), "counter", Counter, options()).await.unwrap();
     let ticket = new.ticket(mesh.node(1)).await.unwrap();
-    assert!(raft::namesakes(mesh.node(1), "counter").await.unwrap().is_empty());
+    assert!(raft::name_conflicts(mesh.node(1), "counter").await.unwrap().is_empty());
     let back = RaftGroup::join(mesh.node(0), &ticket, Counter, options()).await.unwrap();
     assert_eq!(back.query(total).await.unwrap(), 11);
 }

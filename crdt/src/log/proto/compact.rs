@@ -33,20 +33,20 @@
 //! it. An owner that forks its own feed can hide a discard from replicas that haven't seen it;
 //! owners are trusted not to.
 //!
-//! # Restating
+//! # Rewriting
 //!
 //! An entry is discarded as a whole. If it has both dead operations and live values, the owner's
-//! node first *restates* the live ones: it writes them again, in an entry that names their
-//! [`Origin`]. It can't restate another feed's counter total, a value that has lost a conflict,
+//! node first *rewrites* the live ones: it writes them again, in an entry that names their
+//! [`Origin`]. It can't rewrite another feed's counter total, a value that has lost a conflict,
 //! one that conflicts with its own, or the record of an attachment.
 //!
-//! A restatement is an ordinary write, so all replicas agree on its effect. But it
-//! must not undo a write that the owner hadn't seen. A restated value therefore *yields* to
+//! A rewrite is an ordinary write, so all replicas agree on its effect. But it must not undo a
+//! write that the owner hadn't seen. A rewritten value therefore *yields* to
 //!
 //! 1. an operation that removes or follows the original, and
-//! 2. a live value that would have won against the original, and loses against the restatement.
+//! 2. a live value that would have won against the original, and loses against the rewrite.
 //!
-//! The node of that operation's author *withdraws* the restated value as soon as it has both, by
+//! The node of that operation's author *withdraws* the rewritten value as soon as it has both, by
 //! another ordinary write. So does the owner's node, since the author may be gone or not upgraded.
 
 mod origin;
@@ -249,20 +249,20 @@ pub fn find<R: Rows>(
 #[derive(Debug)]
 #[cfg_attr(not(feature = "net"), allow(dead_code))]
 pub(crate) struct Plan {
-    /// The entries whose live values have to be restated first, with their sizes in bytes.
+    /// The entries whose live values have to be rewritten first, with their sizes in bytes.
     pub(crate) mixed: Vec<(EntryId, usize)>,
     /// The entries that are dead after that.
     pub(crate) found: Discardable,
     /// The number of entries that stay although they have dead operations.
     pub(crate) stuck: u64,
-    /// Whether a found entry has several operations. No compaction restates any other entry.
+    /// Whether a found entry has several operations. No compaction rewrites any other entry.
     pub(crate) has_shared: bool,
 }
 
-/// Like [`find`], but also finds the entries that are dead once `restater` has restated them.
+/// Like [`find`], but also finds the entries that are dead once `rewriter` has rewritten them.
 pub(crate) fn plan<R: Rows>(
     store: &EntryStore<R>,
-    restater: Option<&FeedId>,
+    rewriter: Option<&FeedId>,
     mut progress: impl FnMut(Position, Position),
 ) -> Result<Plan, R::Error> {
     let mut mixed = Vec::new();
@@ -294,8 +294,8 @@ pub(crate) fn plan<R: Rows>(
             };
             let liveness = keys.liveness(store, &entry, *at, is_gone)?;
             let id = entry.header().id();
-            let is_mixed = match restater.filter(|_| liveness.is_mixed()) {
-                Some(own) => !store.restatement(&id, own)?.is_empty(),
+            let is_mixed = match rewriter.filter(|_| liveness.is_mixed()) {
+                Some(own) => !store.rewrite(&id, own)?.is_empty(),
                 None => false,
             };
             mixed.extend(is_mixed.then_some((id, bytes)));

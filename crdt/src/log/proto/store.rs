@@ -14,7 +14,7 @@
 //! [`Branches`](super::feed::Branches). Those also need 72 bytes of memory for each entry of the
 //! feed above the new one.
 //!
-//! Keys, locked entries, discards, checkpoints, restated values and the trash are parts with
+//! Keys, locked entries, discards, checkpoints, rewritten values and the trash are parts with
 //! private state. The store passes each entry that it stores or drops on to them.
 
 mod catalog;
@@ -30,8 +30,8 @@ mod lost;
 mod pages;
 mod pinned_fork;
 mod private;
-mod restated;
 mod revocation;
+mod rewritten;
 pub mod salvage;
 mod spares;
 mod traces;
@@ -65,7 +65,7 @@ pub(crate) use self::{
     checkpoints::Missed,
     discarded::ends_dropping,
     private::{has_locked, opened_late},
-    restated::has_restated,
+    rewritten::has_rewritten,
     trash::RETENTION,
 };
 use super::{
@@ -109,7 +109,7 @@ pub struct EntryStore<R> {
     own: BTreeSet<PublicKey>,
     checkpoints: checkpoints::Checkpoints,
     discards: discarded::Discards,
-    restated: restated::Restated,
+    rewritten: rewritten::Rewritten,
     spares: spares::Spares,
     traces: traces::Traces,
     revoked: Revoked,
@@ -149,7 +149,7 @@ impl<R: Rows> EntryStore<R> {
         let has_credentials = scan_prefix(&rows, &Table::Credentials.prefix()).next().is_some();
         Ok(Self {
             discards: discarded::Discards::read(&rows)?,
-            restated: restated::Restated::read(&rows)?,
+            rewritten: rewritten::Rewritten::read(&rows)?,
             spares: spares::Spares::read(&rows)?,
             traces: traces::Traces::read(&rows)?,
             revoked: Revoked::default(),
@@ -456,7 +456,7 @@ impl<R: Rows> EntryStore<R> {
         let at = self.last;
         self.traces_mut().note_overwrites(entry)?;
         self.put_changes(local, entry, at)?;
-        self.restated_mut().note_origin(entry, at)?;
+        self.rewritten_mut().note_origin(entry, at)?;
         self.rows.put(Table::LastPosition.prefix().to_vec(), layout::header_value(at, &[]))
     }
 

@@ -126,7 +126,6 @@
 mod branch_limiter;
 #[cfg(feature = "net")]
 mod cards;
-mod carrying;
 mod checkpointing;
 mod clock;
 mod commits;
@@ -140,11 +139,12 @@ mod limits;
 mod outbox;
 #[cfg(feature = "net")]
 mod packs;
+mod preserving;
 mod random;
 mod regranting;
 mod rescuing;
-mod restating;
 mod restored;
+mod rewriting;
 mod role;
 mod session;
 mod sessions;
@@ -162,7 +162,6 @@ use aether_core::{PublicKey, SecretKey, Time};
 
 use self::{
     branch_limiter::BranchLimiter,
-    carrying::Carrying,
     checkpointing::Checkpointing,
     clock::WallClock,
     commits::{Commits, Synced},
@@ -170,10 +169,11 @@ use self::{
     keeping::Keeping,
     limits::KeeperQuota,
     outbox::Outbox,
+    preserving::Preserving,
     random::Random,
     rescuing::Rescues,
-    restating::Withdrawals,
     restored::Doubt,
+    rewriting::Withdrawals,
     role::OwnRole,
     session::{Context, Session},
     sessions::Sessions,
@@ -235,7 +235,7 @@ type Written<B> = Result<Option<EntryId>, Abort<<B as Base>::Error>>;
 /// The parts that write entries of their own accord.
 #[derive(Clone, Debug, Default)]
 struct Repairs {
-    carrying: Carrying,
+    preserving: Preserving,
     rescues: Rescues,
     withdrawals: Withdrawals,
 }
@@ -372,10 +372,10 @@ impl<B: Base> Replica<B> {
         });
     }
 
-    /// Restates the values of these entries that are still live. It is answered like a write.
+    /// Rewrites the values of these entries that are still live. It is answered like a write.
     #[cfg(any(feature = "net", test))]
-    pub(crate) fn restate(&mut self, now: Time, token: u64, entries: &[EntryId]) {
-        self.request(now, token, |replica| restating::restate(&mut replica.writer(now), entries));
+    pub(crate) fn rewrite(&mut self, now: Time, token: u64, entries: &[EntryId]) {
+        self.request(now, token, |replica| rewriting::rewrite(&mut replica.writer(now), entries));
     }
 
     /// Notes that the base may be an old copy. The next input stores that.

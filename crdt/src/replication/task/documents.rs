@@ -64,11 +64,11 @@ impl Driver {
     ) {
         let now = self.now();
         let Some(open) = active_space(&mut self.spaces, &space) else { return };
-        let is_stale = open.replica.book().stale().contains(document);
+        let is_stale = open.replica.store().stale().contains(document);
         if is_stale || open.replica.has_failed() || open.writer(now) != writer {
             return;
         }
-        if directory::is_deleted(open.replica.book().rows(), document).unwrap_or(true) {
+        if directory::is_deleted(open.replica.store().rows(), document).unwrap_or(true) {
             return;
         }
         let changes = [(store::file_row(document), Some(file.to_vec()))].into();

@@ -196,7 +196,7 @@ impl Driver {
             replica.warnings(self.now()).filter(|near| matches!(near, Warning::NearLimit(_)));
         near.for_each(|warning| self.on_warning(space, &warning));
         let feeds = FeedTable::default();
-        feeds.extend(replica.book().catalog().feeds().iter().map(|known| known.id()));
+        feeds.extend(replica.store().catalog().feeds().iter().map(|known| known.id()));
         let part = (listing == SpaceState::Part).then(partitions::PartitionState::default);
         // Nobody watches a partition.
         let (events, _) = broadcast::channel(if part.is_some() { 1 } else { MAX_EVENTS });

@@ -266,7 +266,7 @@ impl<'a> SpaceRepair<'a> {
         let value = rows.get(&entry.row).ok().flatten();
         match salvage::read(&entry.row, &value?) {
             Some(Salvaged::Entry { position, header }) => {
-                let entries = self.replica.book();
+                let entries = self.replica.store();
                 let gone = |header: &Header| entries.is_gone(&header.feed(), header.number());
                 salvage::entry(rows, position, header, gone).ok().flatten()
             }

@@ -65,7 +65,7 @@ pub(super) fn world(run: Run, scenario: Scenario, sim: &SpaceSim) -> World<Space
             return Ok(());
         }
         last.insert(node, (synced, rows.clone()));
-        let kept = host.replica.book().catalog().feeds().iter();
+        let kept = host.replica.store().catalog().feeds().iter();
         let kept = kept.map(|known| (known.id(), Row::of(known.id(), known.feed())));
         let kept: BTreeMap<FeedId, Row> = kept.filter(|(_, row)| !row.is_empty()).collect();
         if kept != *rows {
@@ -126,7 +126,7 @@ fn look(
 
 /// All entries that a replica retains.
 pub(super) fn entries(host: &Host) -> BTreeSet<EntryId> {
-    let store = host.replica.book();
+    let store = host.replica.store();
     let all = store.order(Position::ZERO).map(|row| {
         let Ok((_, local, tip)) = row;
         EntryId { feed: store.catalog().at(local).id(), number: tip.number, hash: tip.hash }
@@ -138,7 +138,7 @@ pub(super) fn all_agree(world: &World<SpaceSim>, sim: &SpaceSim) -> bool {
     // Wait until the replica is idle: feed summaries include only synced data, while collections
     // also show unsynced data.
     let is_idle = |replica: &Replica<Rows>| {
-        let store = replica.book();
+        let store = replica.store();
         replica.is_synced() && store.stale().is_empty() && !store.is_dropping()
     };
     let mut all = sim.honest(world).map(|host| &host.replica);
@@ -148,7 +148,7 @@ pub(super) fn all_agree(world: &World<SpaceSim>, sim: &SpaceSim) -> bool {
 
 /// The state hash of a replica's collections.
 fn state(host: &Host) -> Hash {
-    let store = host.replica.book();
+    let store = host.replica.store();
     let Ok(hash) = map::state_hash(store.rows(), store.catalog());
     hash
 }
@@ -160,7 +160,7 @@ pub(super) fn check_state(world: &World<SpaceSim>, sim: &SpaceSim) {
     assert_eq!(states.len(), 1, "replicas with the same entries show different collections");
     for host in sim.honest(world) {
         let Ok(mut fresh) = EntryStore::open(Rows::new());
-        let store = host.replica.book();
+        let store = host.replica.store();
         for row in store.order(Position::ZERO) {
             let Ok((_, local, tip)) = row;
             let Ok(entry) = store.entry(local, tip);
@@ -184,14 +184,14 @@ pub(super) fn check_written(world: &World<SpaceSim>, sim: &SpaceSim) {
         for (id, (node, _)) in &model.written {
             assert!(held.contains(id), "{node} wrote {id:?}, which is lost");
         }
-        for known in host.replica.book().catalog().feeds() {
+        for known in host.replica.store().catalog().feeds() {
             // All replicas know of the forks, since forks are part of the feed summaries and thus
             // of the digest.
             if known.feed().tips().len() > 1 {
                 world.sometimes("both branches of a fork kept");
             }
         }
-        let store = host.replica.book();
+        let store = host.replica.store();
         let all = map::scan(&super::workload::log(), map::Keys::All, store.rows());
         let last: BTreeSet<Vec<u8>> = all
             .map(|row| {
@@ -207,7 +207,7 @@ pub(super) fn check_written(world: &World<SpaceSim>, sim: &SpaceSim) {
 
 /// Checks the counter, which is incremented in the same write as each added key.
 fn check_tally(host: &Host, model: &Model) {
-    let store = host.replica.book();
+    let store = host.replica.store();
     let tally = super::workload::tally();
     let Ok(sum) = map::counter::value(&tally, b"", store.rows());
     let count = |keys: &BTreeSet<Vec<u8>>| i128::try_from(keys.len()).expect("few");

@@ -15,7 +15,7 @@ fn rows(world: &World<SpaceSim>, node: NodeId) -> usize {
 
 /// The total number of entries that a node ingested, retained or not.
 fn taken(world: &World<SpaceSim>, node: NodeId) -> Position {
-    world.node(node).and_then(Mixed::honest).map(|host| host.replica.book().last()).expect("up")
+    world.node(node).and_then(Mixed::honest).map(|host| host.replica.store().last()).expect("up")
 }
 
 #[test]

@@ -268,7 +268,7 @@ impl Host {
 
     /// Whether synced entries of a feed may be evicted, because the feed is forked or revoked.
     fn may_evict(&self, feed: &FeedId) -> bool {
-        let store = self.replica.book();
+        let store = self.replica.store();
         let stands = |known: &FeedRecord| {
             self.replica.access().standing(*feed, known.authority()) == FeedStatus::Open
         };
@@ -277,7 +277,7 @@ impl Host {
 
     /// Whether an entry is durable on the disk.
     fn is_synced(&mut self, id: &EntryId) -> bool {
-        let Some(local) = self.replica.book().catalog().local(&id.feed) else { return false };
+        let Some(local) = self.replica.store().catalog().local(&id.feed) else { return false };
         let name = [&local.to_be_bytes()[..], &id.number.to_be_bytes(), id.hash.as_bytes()];
         let row = [&[3][..], &name.concat()].concat();
         self.replica.base_mut().contains_key(&row)
@@ -368,7 +368,7 @@ impl Protocol for Host {
             }
             Input::Discard(lie) => {
                 self.tokens += 1;
-                let (token, store) = (self.tokens, self.replica.book());
+                let (token, store) = (self.tokens, self.replica.store());
                 let runs = match lie {
                     Some(salt) => arbitrary_runs(store.catalog().feeds(), salt),
                     None => {

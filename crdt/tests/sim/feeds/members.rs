@@ -56,7 +56,7 @@ fn draw_discards(world: &mut World<SpaceSim>, until: Time) {
 /// operations.
 fn check_access(world: &World<SpaceSim>, sim: &SpaceSim) {
     for host in sim.honest(world) {
-        let store = host.replica.book();
+        let store = host.replica.store();
         let mut access = Access::new(sim.genesis.clone()).expect("a mode that is offered");
         for header in store.operations() {
             let Ok(header) = header;
@@ -110,7 +110,7 @@ fn check_kept(world: &World<SpaceSim>, sim: &SpaceSim) {
     for host in sim.honest(world) {
         let (held, replica) = (checks::entries(host), &host.replica);
         for (id, (node, _)) in &model.written {
-            let of = |host: &Host| Some(host.replica.book().known(&id.feed)?.authority());
+            let of = |host: &Host| Some(host.replica.store().known(&id.feed)?.authority());
             let authority = sim.honest(world).find_map(of).expect("its writer knows it");
             let status = replica.access().standing(id.feed, authority);
             if status == FeedStatus::Open {
@@ -126,7 +126,7 @@ fn check_kept(world: &World<SpaceSim>, sim: &SpaceSim) {
 fn check_collections(world: &World<SpaceSim>, sim: &SpaceSim) {
     let mut states = std::collections::BTreeSet::new();
     for host in sim.honest(world) {
-        let mut store = host.replica.book().clone();
+        let mut store = host.replica.store().clone();
         let Ok(state) = map::state_hash(store.rows(), store.catalog());
         states.insert(state);
         for collection in workload::collections() {

@@ -167,7 +167,7 @@ pub(super) fn check_end(world: &World<MapSim>, sim: &MapSim) {
     let mut found = BTreeSet::new();
     for (_, node) in world.nodes() {
         for (place, host) in node.hosts.iter().filter(|(place, _)| place.partition().is_some()) {
-            let store = host.replica.book();
+            let store = host.replica.store();
             let placement = node.rebalancer.placement().expect("all have one");
             for item in map::scan(&items(), map::Keys::All, store.rows()) {
                 let Ok((key, alive)) = item;

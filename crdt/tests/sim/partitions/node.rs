@@ -258,7 +258,7 @@ pub(super) struct Requester(pub(super) PublicKey);
 
 /// Returns the ids of a replica's synced entries.
 pub(super) fn entries(replica: &Replica<Rows>) -> Vec<EntryId> {
-    let store = replica.book();
+    let store = replica.store();
     let all = store.order(Position::ZERO).filter_map(|row| {
         let Ok((position, local, tip)) = row;
         let id =

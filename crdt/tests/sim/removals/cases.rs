@@ -351,7 +351,7 @@ fn a_reissued_value_yields_to_a_write_that_its_author_never_sees() {
         assert_eq!(network.devices[OWNER].values(), [1].into());
         network.devices[FRIEND].mark_restored();
         assert_eq!(healed(&mut network, &[OWNER, FRIEND]).values(), expected);
-        let Ok(dead) = compact::find(network.devices[OWNER].replica.book(), |_, _| {});
+        let Ok(dead) = compact::find(network.devices[OWNER].replica.store(), |_, _| {});
         assert!(dead.runs.keys().any(|feed| feed.author == KEYS[GUEST].public()));
     }
 }

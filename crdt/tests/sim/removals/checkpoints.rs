@@ -80,18 +80,18 @@ impl Device {
     }
 
     fn state(&self) -> State {
-        state(self.replica.book())
+        state(self.replica.store())
     }
 
     fn stored(&self) -> impl Iterator<Item = Entry> {
-        let store = self.replica.book();
+        let store = self.replica.store();
         store
             .order(Position::ZERO)
             .map(|Ok((_, local, tip))| store.entry(local, tip).unwrap().unwrap())
     }
 
     fn select(&self) -> Selection {
-        select(self.replica.book(), None).unwrap()
+        select(self.replica.store(), None).unwrap()
     }
 
     fn sign(&mut self, selection: Selection) -> bool {
@@ -258,7 +258,7 @@ impl History {
         let mut again = Vec::new();
         for entry in &self.entries {
             let header = entry.header();
-            let Some(known) = owner.book().known(&header.feed()) else { continue };
+            let Some(known) = owner.store().known(&header.feed()) else { continue };
             let counts = match owner.access().standing(header.feed(), known.authority()) {
                 FeedStatus::Open => true,
                 FeedStatus::Pinned(pinned) => counts(&pinned, header.number()),

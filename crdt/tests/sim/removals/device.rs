@@ -179,7 +179,7 @@ impl Device {
 
     /// Returns the live values at the empty key of a collection.
     pub(super) fn live(&self, collection: Collection) -> Vec<Vec<u8>> {
-        let store = self.replica.book();
+        let store = self.replica.store();
         let Ok(live) = map::get(&collection, b"", store.rows(), store.catalog());
         let mut values: Vec<_> = live.into_iter().map(|element| element.value).collect();
         values.sort();
@@ -191,7 +191,7 @@ impl Device {
     }
 
     pub(super) fn total(&self) -> i128 {
-        let Ok(total) = map::counter::value(&counter(), b"", self.replica.book().rows());
+        let Ok(total) = map::counter::value(&counter(), b"", self.replica.store().rows());
         total
     }
 
@@ -201,7 +201,7 @@ impl Device {
             let author = KEYS.iter().position(|key| key.public() == id.feed.author).unwrap();
             format!("{author}.{}#{}", id.feed.incarnation % 97, id.number)
         };
-        let store = self.replica.book();
+        let store = self.replica.store();
         let entries = store.order(Position::ZERO).map(|Ok((_, local, tip))| {
             let entry = store.entry(local, tip).unwrap().unwrap();
             let cited: Vec<_> = entry.header().frontier().iter().map(name).collect();

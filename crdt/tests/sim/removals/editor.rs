@@ -103,7 +103,7 @@ impl Device {
         self.finish_edits();
         let Some(mut editor) = self.editor.take() else { return };
         if let Some(bookmark) = editor.log.bookmark()
-            && self.replica.book().stale().is_empty()
+            && self.replica.store().stale().is_empty()
         {
             let file = [bookmark, editor.state.sleep().unwrap().file].concat();
             self.replica.base_mut().insert(store::file_row(&NOTE), file);
@@ -220,7 +220,7 @@ impl Device {
 
     /// Returns the number of copies in the note's entries.
     pub(super) fn copies(&self) -> usize {
-        let rows = self.replica.book().rows();
+        let rows = self.replica.store().rows();
         let mut assembler = Assembler::default();
         let mut count = 0;
         for Ok((_, local, tip)) in store::changes(rows, &NOTE, Position::ZERO) {

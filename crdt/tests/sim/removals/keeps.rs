@@ -38,7 +38,7 @@ impl Device {
     fn put(&mut self, number: u8) -> Option<EntryId> {
         self.edit(drawer(number), Action::Put(secret(number))).then_some(())?;
         let feed = self.replica.own()?;
-        let tip = self.replica.book().known(&feed)?.feed().tips().pop()?;
+        let tip = self.replica.store().known(&feed)?.feed().tips().pop()?;
         Some(EntryId { feed, number: tip.number, hash: tip.hash })
     }
 
@@ -57,7 +57,7 @@ impl Device {
 
     /// Returns the keeper's report that it has this entry of another device.
     fn lie_about(&self, entry: EntryId) -> Option<Input> {
-        let Authority::Grant(grant) = self.replica.book().known(&entry.feed)?.authority() else {
+        let Authority::Grant(grant) = self.replica.store().known(&entry.feed)?.authority() else {
             return None;
         };
         let mut writer = Writer::default();
@@ -151,7 +151,7 @@ impl History {
         self.eavesdropper.listen(&self.network);
         for (number, (_, entry)) in &self.entries {
             for (index, device) in self.network.devices.iter().enumerate() {
-                let Ok(position) = device.replica.book().position(entry);
+                let Ok(position) = device.replica.store().position(entry);
                 self.held[index].extend(position.map(|_| number));
                 self.read[index].extend(device.shows(*number).then_some(number));
             }
@@ -165,7 +165,7 @@ impl History {
         let mut members = Vec::new();
         (0..3).for_each(|_| members = self.network.heal(&all));
         let state = |device: &Device| {
-            let store = device.replica.book();
+            let store = device.replica.store();
             assert_eq!(store.locked(), 0, "a member lacks keys");
             map::state_hash(store.rows(), store.catalog())
         };
@@ -320,7 +320,7 @@ fn revoked_writes_expire_thirty_days_after_a_writer_has_heard_of_them() {
     let has_after = |network: &mut Network, days: u64| {
         (0..days * 24).for_each(|_| network.rest());
         network.devices[SERVER].handle(Input::Timeout);
-        network.devices[SERVER].replica.book().staged(&entry).unwrap().is_some()
+        network.devices[SERVER].replica.store().staged(&entry).unwrap().is_some()
     };
     assert!(has_after(&mut network, 40));
     network.meet(PHONE, SERVER);

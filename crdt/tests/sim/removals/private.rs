@@ -42,7 +42,7 @@ fn drawer(number: u8) -> Collection {
 
 impl Device {
     fn entries(&self) -> Vec<Entry> {
-        let store = self.replica.book();
+        let store = self.replica.store();
         let order = store.order(Position::ZERO);
         order.map(|Ok((_, local, tip))| store.entry(local, tip).unwrap().unwrap()).collect()
     }
@@ -56,7 +56,7 @@ impl Device {
     }
 
     fn compact(&mut self) -> u64 {
-        let Ok(found) = compact::find(self.replica.book(), |_, _| {});
+        let Ok(found) = compact::find(self.replica.store(), |_, _| {});
         self.handle(Input::Discard { token: 0, runs: found.runs });
         found.entries
     }
@@ -161,7 +161,8 @@ impl History {
         self.network.story.push(format!("{author} writes {secret}"));
         for from in 0..DEVICES {
             if device.replica.access().grants(&KEYS[from].public()).all(|of| of.role.is_none()) {
-                let is_held = |id: &&EntryId| device.replica.book().position(id).unwrap().is_some();
+                let is_held =
+                    |id: &&EntryId| device.replica.store().position(id).unwrap().is_some();
                 let grants = self.grants[from].iter().filter(is_held).count();
                 self.withheld.push(Withheld { secret, from, grants });
             }
@@ -211,7 +212,7 @@ impl History {
         for member in self.network.heal(&all) {
             let device = &mut self.network.devices[member];
             if !device.replica.is_keeper() {
-                let store = device.replica.book();
+                let store = device.replica.store();
                 assert_eq!(store.locked(), 0, "device {member} lacks keys");
                 let Ok(maps) = map::state_hash(store.rows(), store.catalog());
                 states.insert(member, (maps, device.version()));

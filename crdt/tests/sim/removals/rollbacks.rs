@@ -162,7 +162,7 @@ fn an_edit_that_arrives_before_its_past_waits_for_it() {
         let mut relay = snapshot(&mut network, FRIEND);
         network.meet(FRIEND, ADMIN);
         network.devices[FRIEND].write('d');
-        let store = network.devices[FRIEND].replica.book();
+        let store = network.devices[FRIEND].replica.store();
         let Ok((_, local, tip)) = store.order(Position::ZERO).last().unwrap();
         let mut draft = Draft::new();
         for (document, op) in store.entry(local, tip).unwrap().unwrap().payload().ops() {

@@ -74,14 +74,14 @@ use rand_chacha::{
 use self::{
     holders::Holders,
     records::Records,
-    replies::{PendingReply, RateWindow},
+    replies::PendingReply,
     searches::{Round, Search},
 };
 pub use self::{
     message::{MAX_ENOUGH, MAX_IDS, MAX_SHOUT, QueryMessage, QueryReply},
     types::{Config, Input, Output, Stats},
 };
-use crate::common::proto::budget::Fault;
+use crate::common::proto::{budget::Fault, rate::RateWindow};
 
 /// The name of the topic that carries queries. It is internal to the mesh, not for users.
 pub const TOPIC: &str = "aether/blobs";

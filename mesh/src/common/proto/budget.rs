@@ -22,6 +22,8 @@ use std::{
 
 use aether_core::{Protocol, PublicKey, Time};
 
+use super::rate::TokenBucket;
+
 /// A protocol violation by a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -152,38 +154,37 @@ pub struct Budget {
 
 #[derive(Debug)]
 struct Account {
-    gossip: TokenBucket,
-    link: TokenBucket,
+    gossip: Allowance,
+    link: Allowance,
     points: f64,
     seen: Time,
     banned_until: Option<Time>,
 }
 
+/// What a peer may still send on one channel.
 #[derive(Debug)]
-struct TokenBucket {
-    messages: f64,
-    bytes: f64,
-    at: Time,
+struct Allowance {
+    messages: TokenBucket,
+    bytes: TokenBucket,
 }
 
-impl TokenBucket {
+impl Allowance {
     fn full(rate: &Rate, now: Time) -> Self {
-        let (messages, bytes) = (f64::from(rate.messages), f64::from(rate.bytes));
-        Self { messages: messages * rate.burst, bytes: bytes * rate.burst, at: now }
+        let full = |per_second| TokenBucket::full(f64::from(per_second) * rate.burst, now);
+        Self { messages: full(rate.messages), bytes: full(rate.bytes) }
     }
 
     fn take(&mut self, rate: &Rate, now: Time, bytes: usize) -> bool {
-        let passed = now.since(self.at).as_secs_f64();
-        let full = Self::full(rate, now);
-        self.messages = (self.messages + passed * f64::from(rate.messages)).min(full.messages);
-        self.bytes = (self.bytes + passed * f64::from(rate.bytes)).min(full.bytes);
-        self.at = now;
-        if self.messages < 1.0 || self.bytes < bytes as f64 {
-            return false;
+        let refill = |bucket: &mut TokenBucket, per_second| {
+            bucket.refill(now, f64::from(per_second), f64::from(per_second) * rate.burst)
+        };
+        let fits = refill(&mut self.messages, rate.messages) >= 1.0
+            && refill(&mut self.bytes, rate.bytes) >= bytes as f64;
+        if fits {
+            self.messages.tokens -= 1.0;
+            self.bytes.tokens -= bytes as f64;
         }
-        self.messages -= 1.0;
-        self.bytes -= bytes as f64;
-        true
+        fits
     }
 }
 
@@ -231,8 +232,8 @@ impl Budget {
         let now = self.now;
         let config = &self.config;
         let account = self.peers.entry(peer).or_insert_with(|| Account {
-            gossip: TokenBucket::full(&config.gossip, now),
-            link: TokenBucket::full(&config.link, now),
+            gossip: Allowance::full(&config.gossip, now),
+            link: Allowance::full(&config.link, now),
             points: 0.0,
             seen: now,
             banned_until: None,

@@ -32,7 +32,7 @@ impl Roster {
         }
         // Only newer cards are verified, so a repeated card costs no signature check.
         match (self.verify)(&card, &self.mesh) {
-            Ok(()) if card.is_leaving() => self.on_farewell(from, card),
+            Ok(()) if card.is_leaving() => self.on_leave_message(from, card),
             Ok(()) => self.list(from, card),
             // Don't penalize the sender: a later release may have higher limits.
             Err(CardError::TooLarge) => {}
@@ -45,16 +45,16 @@ impl Roster {
 
     fn on_outdated(&mut self, peer: PublicKey) {
         if self.members.remove(&peer).is_some() {
-            self.outputs.push_back(Output::Left { peer, farewell: false });
+            self.outputs.push_back(Output::Left { peer, is_graceful: false });
         }
         self.outputs.push_back(Output::Outdated { peer });
     }
 
-    fn on_farewell(&mut self, from: PublicKey, card: Card) {
+    fn on_leave_message(&mut self, from: PublicKey, card: Card) {
         let peer = card.peer();
         self.add_tombstone(peer, card.version(), Some(card.clone()));
         if self.members.remove(&peer).is_some() {
-            self.outputs.push_back(Output::Left { peer, farewell: true });
+            self.outputs.push_back(Output::Left { peer, is_graceful: true });
             self.queue_news(Update::Card(card), from);
         }
     }

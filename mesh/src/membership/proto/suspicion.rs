@@ -19,13 +19,13 @@ const MARGIN_DECAY: u32 = 8;
 pub(super) struct Tombstone {
     pub(super) version: Version,
     since: Time,
-    farewell: Option<Card>,
+    leave_message: Option<Card>,
 }
 
 impl Tombstone {
-    /// Whether the member was removed without a farewell, at `time` or later.
+    /// Whether the member was removed without a leave message, at `time` or later.
     pub(super) fn has_failed_since(&self, time: Time) -> bool {
-        self.since >= time && self.farewell.is_none()
+        self.since >= time && self.leave_message.is_none()
     }
 }
 
@@ -85,7 +85,7 @@ impl Roster {
                 self.probe(peer);
             } else if let Some(member) = self.members.remove(&peer) {
                 self.add_tombstone(peer, member.card.version(), None);
-                self.outputs.push_back(Output::Left { peer, farewell: false });
+                self.outputs.push_back(Output::Left { peer, is_graceful: false });
             }
         }
     }
@@ -94,7 +94,7 @@ impl Roster {
         &mut self,
         peer: PublicKey,
         version: Version,
-        farewell: Option<Card>,
+        leave_message: Option<Card>,
     ) {
         if self.dead.len() >= self.config.max_dead {
             let oldest = self.dead.iter().min_by_key(|(_, dead)| dead.since);
@@ -102,7 +102,7 @@ impl Roster {
                 self.dead.remove(&oldest);
             }
         }
-        self.dead.insert(peer, Tombstone { version, since: self.now, farewell });
+        self.dead.insert(peer, Tombstone { version, since: self.now, leave_message });
         self.comparisons.changed = self.now;
         self.probes.retain(|_, probe| probe.target != peer);
     }
@@ -111,8 +111,8 @@ impl Roster {
     /// that if it is alive, and otherwise the peer removes it too.
     pub(super) fn tell_tombstone(&mut self, to: PublicKey, peer: PublicKey) {
         if let Some(dead) = self.dead.get(&peer).filter(|_| to != peer) {
-            let farewell = dead.farewell.clone().map(Update::Card);
-            self.replies.push(farewell.unwrap_or(Update::suspect(peer, dead.version)));
+            let leave_message = dead.leave_message.clone().map(Update::Card);
+            self.replies.push(leave_message.unwrap_or(Update::suspect(peer, dead.version)));
         }
     }
 
@@ -167,7 +167,7 @@ impl Roster {
         } else if self.members.len() < self.config.max_members {
             let dead = self.dead.get(&from);
             // The answer would be the same card again, without end.
-            if dead.map_or(has_sent_card, |dead| dead.farewell.is_some()) {
+            if dead.map_or(has_sent_card, |dead| dead.leave_message.is_some()) {
                 return;
             }
             // An unknown sender is suspected at incarnation 0, so that any card it sends counts as

@@ -35,7 +35,7 @@ fn card(n: u8, revision: u64) -> Card {
     Card::sign(&key(n), &mesh(), INCARNATION, revision, false, profile(n))
 }
 
-fn farewell(n: u8, revision: u64) -> Card {
+fn leave_message(n: u8, revision: u64) -> Card {
     Card::sign(&key(n), &mesh(), INCARNATION, revision, true, profile(n))
 }
 
@@ -177,7 +177,7 @@ impl Fixture {
 
     fn left(&mut self) -> Vec<(PublicKey, bool)> {
         self.take(|output| match output {
-            Output::Left { peer, farewell } => Some((*peer, *farewell)),
+            Output::Left { peer, is_graceful } => Some((*peer, *is_graceful)),
             _ => None,
         })
     }

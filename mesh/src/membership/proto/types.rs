@@ -114,7 +114,7 @@ pub enum Output {
         /// The member.
         peer: PublicKey,
         /// Whether the member left gracefully.
-        farewell: bool,
+        is_graceful: bool,
     },
     /// Penalize a peer that sent a card with an invalid signature.
     Forged {

@@ -70,9 +70,9 @@ impl Network {
             }
             RosterChange::Outdated { peer } => self.refuse_outdated(peer_id(&peer)),
             RosterChange::Tags { peer, tags } => self.planner.on_tags(&peer_id(&peer), tags),
-            RosterChange::Left { peer, farewell } => {
+            RosterChange::Left { peer, is_graceful } => {
                 self.gate.set_listed(peer_id(&peer), false);
-                self.planner.on_left(peer_id(&peer), farewell);
+                self.planner.on_left(peer_id(&peer), is_graceful);
                 self.remove_route(&peer_id(&peer));
             }
         }

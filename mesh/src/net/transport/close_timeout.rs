@@ -102,8 +102,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_to_one_who_vanished_is_closed_all_the_same() {
-        let farewell = CloseTimeout::new(Stuck);
-        let closed = tokio::time::timeout(20 * CLOSE_TIMEOUT, farewell.close()).await;
+        let leave_message = CloseTimeout::new(Stuck);
+        let closed = tokio::time::timeout(20 * CLOSE_TIMEOUT, leave_message.close()).await;
         assert_eq!(closed.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -11,8 +11,8 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 
-/// Maximum members whose farewell is remembered.
-const MAX_FAREWELLS: usize = 1024;
+/// Maximum members whose leave message is remembered.
+const MAX_LEAVERS: usize = 1024;
 
 #[derive(Debug)]
 pub(super) struct Healer<P> {
@@ -20,7 +20,7 @@ pub(super) struct Healer<P> {
     next: Time,
     rng: ChaCha12Rng,
     /// The former members that said that they were leaving. They dial the mesh when they return.
-    farewells: BTreeSet<P>,
+    leavers: BTreeSet<P>,
 }
 
 impl<P: Ord> Healer<P> {
@@ -28,22 +28,22 @@ impl<P: Ord> Healer<P> {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         // Nodes that start together take turns, so that the mesh tries more often than each.
         let next = now + interval.mul_f64(0.5 + fraction(&mut rng));
-        Self { interval, next, rng, farewells: BTreeSet::new() }
+        Self { interval, next, rng, leavers: BTreeSet::new() }
     }
 
     pub(super) fn on_listed(&mut self, peer: &P) {
-        self.farewells.remove(peer);
+        self.leavers.remove(peer);
     }
 
-    pub(super) fn on_farewell(&mut self, peer: P) {
-        if self.farewells.len() >= MAX_FAREWELLS {
-            self.farewells.pop_first();
+    pub(super) fn on_leave_message(&mut self, peer: P) {
+        if self.leavers.len() >= MAX_LEAVERS {
+            self.leavers.pop_first();
         }
-        self.farewells.insert(peer);
+        self.leavers.insert(peer);
     }
 
     pub(super) fn has_left(&self, peer: &P) -> bool {
-        self.farewells.contains(peer)
+        self.leavers.contains(peer)
     }
 
     /// Returns true once in each interval.

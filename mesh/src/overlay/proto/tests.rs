@@ -221,14 +221,14 @@ fn a_large_mesh_dials_strangers_only_to_heal_and_a_new_seed_once() {
 }
 
 #[test]
-fn a_member_is_lost_only_if_it_went_without_farewell() {
+fn a_member_is_lost_only_if_it_went_without_leave_message() {
     let mut fixture = Fixture::new(0);
     assert!(fixture.planner.is_lost(&1), "an earlier run may have known it");
-    for farewell in [true, false] {
+    for is_graceful in [true, false] {
         fixture.list(1);
         assert!(!fixture.planner.is_lost(&1));
-        fixture.planner.on_left(1, farewell);
-        assert_eq!(fixture.planner.is_lost(&1), !farewell);
+        fixture.planner.on_left(1, is_graceful);
+        assert_eq!(fixture.planner.is_lost(&1), !is_graceful);
     }
 }
 

@@ -1,8 +1,7 @@
 //! The trace context of a message, as CBOR tags in front of its value.
 //!
 //! An envelope has no room for another field, and an item of its own would count as a message. Tags
-//! leave the message one item, so every release relays and numbers it as before, and a release that
-//! doesn't know them skips them when it decodes a type that has no use for tags, such as a string.
+//! leave the message one item, so it is relayed and numbered like any other.
 //!
 //! The trace id and the span id are 24 bytes together. Each of four tags is `db 61 65` ("ae",
 //! unassigned in the IANA registry) and the next six of those bytes. There are no flags: only a

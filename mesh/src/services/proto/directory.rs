@@ -75,13 +75,8 @@ pub use self::{
     message::{MAX_TOLD, Message, PageEntry},
     types::{Config, Event, Input, Listed, Output, Refusal, Stats},
 };
-use self::{
-    local::LocalInstances,
-    search::Search,
-    sync::{RateWindow, SyncRequest},
-    table::Table,
-};
-use crate::common::proto::budget::Fault;
+use self::{local::LocalInstances, search::Search, sync::SyncRequest, table::Table};
+use crate::common::proto::{budget::Fault, rate::RateWindow};
 
 /// The name of the topic that carries announcements. It is internal to the mesh, not for users.
 pub const TOPIC: &str = "aether/services";
@@ -273,7 +268,7 @@ impl Directory {
         }
     }
 
-    fn on_member_left(&mut self, peer: PublicKey, farewell: bool) {
+    fn on_member_left(&mut self, peer: PublicKey, is_graceful: bool) {
         let was_large = self.relies_on_members();
         let left = self.members.remove(&peer);
         if was_large && !self.relies_on_members() {
@@ -283,7 +278,7 @@ impl Directory {
         if left.is_some() && left < known {
             return;
         }
-        let incarnation = known.filter(|_| farewell);
+        let incarnation = known.filter(|_| is_graceful);
         let floor = incarnation.map_or((0, 0), |incarnation| (incarnation, u64::MAX));
         self.table.remove(self.now, &peer, floor, self.config.max_gone);
     }
@@ -316,7 +311,7 @@ impl Directory {
                 self.syncs.remove(&peer);
             }
             Event::Member { peer, life: incarnation } => self.on_member(peer, incarnation),
-            Event::MemberLeft { peer, farewell } => self.on_member_left(peer, farewell),
+            Event::MemberLeft { peer, is_graceful } => self.on_member_left(peer, is_graceful),
             Event::Look { service } => self.search(service),
             Event::Found { service, peers } => self.on_found(&service, peers),
             Event::Timeout => self.on_timeout(),

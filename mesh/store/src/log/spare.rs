@@ -71,7 +71,7 @@ pub(crate) fn salvage_either(name: &str, log: &Path, synced: u64) -> io::Result<
     if own.is_whole || !spare.records.starts_with(&own.records) {
         return Ok(own);
     }
-    // A release that keeps no spares empties the note, and may have changed the log since.
+    // If the note is empty, the log may have changed since the spare was written.
     let is_whole = spare.is_whole && synced > 0;
     Ok(Salvaged { records: spare.records, is_whole, is_mended: is_whole })
 }

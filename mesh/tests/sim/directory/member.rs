@@ -134,8 +134,8 @@ impl Member {
                 roster::Output::Joined(card) | roster::Output::Updated(card) => {
                     self.tell_directory(Event::Member { peer: card.peer(), life: card.life });
                 }
-                roster::Output::Left { peer, farewell } => {
-                    self.tell_directory(Event::MemberLeft { peer, farewell });
+                roster::Output::Left { peer, is_graceful } => {
+                    self.tell_directory(Event::MemberLeft { peer, is_graceful });
                 }
                 roster::Output::Exchange { to, exchange } => {
                     self.send(to, Packet::Exchange(exchange))

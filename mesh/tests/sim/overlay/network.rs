@@ -91,7 +91,7 @@ pub(crate) struct Network {
     pub(crate) draw: Draw,
     pub(crate) machines: Vec<Machine>,
     pub(crate) seeds: Vec<Host>,
-    /// Each removal without a farewell.
+    /// Each removal without a leave message.
     pub(crate) removed: Vec<Id>,
     mesh: MeshId,
     latency: Duration,
@@ -302,10 +302,10 @@ impl Network {
                     planner.contacts_mut().add_address(peer, at);
                     planner.on_listed(now, peer, card.peer());
                 }
-                Output::Left { peer, farewell } => {
+                Output::Left { peer, is_graceful } => {
                     let peer = self.ids[&peer];
-                    self.node(host).planner.on_left(peer, farewell);
-                    self.removed.extend((!farewell).then_some(peer));
+                    self.node(host).planner.on_left(peer, is_graceful);
+                    self.removed.extend((!is_graceful).then_some(peer));
                 }
                 Output::Exchange { to, exchange } => self.send(host, to, Frame::Exchange(exchange)),
                 Output::Tags { peer, tags } => {

@@ -22,7 +22,8 @@ impl Sandbox {
         }
         sandbox.passes(
             r#"cd "$SOURCE"
-            cp -r --parents .ci testnet/{checks,weight} apps/node/tests/symbols.sh "$OLDPWD""#,
+            cp -r --parents .ci testkit/checks testnet/weight apps/node/tests/symbols.sh \
+                "$OLDPWD""#,
         );
         Some(sandbox)
     }

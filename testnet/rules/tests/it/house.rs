@@ -39,7 +39,7 @@ fn rank(folder: &str) -> Option<usize> {
         // A ledger's client stands on the light client alone.
         Some(("apps", "ledger/client")) => Some(2),
         Some(("apps", _)) => Some(LAYERS.len()),
-        Some(("testnet", _)) => Some(program + 6),
+        Some(("testkit" | "testnet" | "examples", _)) => Some(program + 6),
         None if folder == "examples" => Some(program + 6),
         _ => LAYERS.iter().position(|place| *place == folder),
     }
@@ -81,13 +81,13 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
                     develops || from == "testnet/features"
                 }
                 // Any package may use these in its tests.
-                "testnet/checks" | "testnet/sim" | "testnet/wait" => {
-                    develops || from.starts_with("testnet/")
+                "testkit/checks" | "testkit/sim" | "testkit/wait" => {
+                    develops || from.starts_with("testnet/") || from.starts_with("testkit/")
                 }
                 "testnet/chaos" => from == "testnet/lab",
                 // A test from outside shares no mistake with the program.
                 _ if from == "testnet/chaos" => false,
-                _ if from == "testnet/sim" => to == "mesh/core",
+                _ if from == "testkit/sim" => to == "mesh/core",
                 _ => rank(&to) < Some(height),
             };
             if !allowed {
@@ -127,8 +127,8 @@ fn a_dependency_that_points_up_is_found() {
     let expected = [
         "mesh must not depend on testnet/lab",
         "mesh/core must not depend on mesh",
-        "mesh/core must not depend on testnet/sim",
-        "testnet/sim must not depend on mesh/store",
+        "mesh/core must not depend on testkit/sim",
+        "testkit/sim must not depend on mesh/store",
     ];
     assert_eq!(wrong.iter().map(String::as_str).collect::<BTreeSet<_>>(), expected.into());
 }

@@ -9,8 +9,9 @@ use std::{
 use crate::house::root;
 
 const SETUP: &str = r#"
-    mkdir -p testnet bin deep/toy/src
-    cp -r "$ROOT"/testnet/{checks,nightly,nightly.sh,mutants.sh} testnet
+    mkdir -p testkit testnet bin deep/toy/src
+    cp -r "$ROOT"/testnet/{nightly,nightly.sh,mutants.sh} testnet
+    cp -r "$ROOT/testkit/checks" testkit
     cp "$ROOT/testnet/rules/tests/it/long_checks/parts.sh" testnet/nightly
     cp "$ROOT/testnet/rules/tests/it/long_checks/cargo.sh" bin/cargo
     chmod -R u+w .
@@ -136,7 +137,7 @@ fn a_run_with_the_callers_sizes_is_no_turn_and_a_replays_variables_are_dropped()
 fn omissions_and_skips_fail_unless_allowed_by_name() {
     let tree = Tree::new("omissions");
     for (name, check) in [
-        ("mock/clocks", "testnet/checks/omit.sh mock/clocks no-tool"),
+        ("mock/clocks", "testkit/checks/omit.sh mock/clocks no-tool"),
         ("mock/a", "echo no-tool; exit 77"),
     ] {
         let line = format!("A='{check}' nightly.sh mock/a mock/b");

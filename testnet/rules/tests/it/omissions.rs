@@ -1,4 +1,4 @@
-//! A script that leaves its check out must say so through `testnet/checks/omit.sh`.
+//! A script that leaves its check out must say so through `testkit/checks/omit.sh`.
 
 use std::{fs, process::Command};
 
@@ -30,7 +30,7 @@ fn scripts_name_what_they_omit() {
         let script = fs::read_to_string(root.join(file)).unwrap_or_default();
         wrong.extend(silent_exits(&script).iter().map(|line| format!("{file}:{line}")));
     }
-    assert!(wrong.is_empty(), "call testnet/checks/omit.sh before status 77: {wrong:#?}");
+    assert!(wrong.is_empty(), "call testkit/checks/omit.sh before status 77: {wrong:#?}");
 }
 
 #[test]

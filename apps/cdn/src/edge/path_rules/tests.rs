@@ -101,25 +101,12 @@ fn a_released_rule_keeps_the_text_that_edges_compare() {
 }
 
 #[test]
-fn an_earlier_release_reads_a_conditional_rule_as_none() {
-    /// Two of the fields that an earlier release reads.
-    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-    #[serde(default)]
-    struct Earlier {
-        pattern: String,
-        control: Option<String>,
+fn a_stored_rule_round_trips_with_and_without_conditions() {
+    let plain = PathRule { control: Some("no-store".into()), ..PathRule::new("/a") };
+    let mut conditional = plain.clone();
+    conditional.conditions.cookies.push("session".into());
+    for rule in [plain, conditional] {
+        let stored = ciborium::Value::serialized(&StoredRule::from(rule.clone())).unwrap();
+        assert_eq!(stored.deserialized::<StoredRule>().unwrap().into_rule(), rule);
     }
-    fn convert<T: serde::de::DeserializeOwned>(value: &impl Serialize) -> T {
-        let mut bytes = Vec::new();
-        ciborium::into_writer(value, &mut bytes).unwrap();
-        ciborium::from_reader(&bytes[..]).unwrap()
-    }
-    let mut rule = PathRule { control: Some("no-store".into()), ..PathRule::new("/a") };
-    let earlier: Earlier = convert(&StoredRule::from(rule.clone()));
-    assert_eq!(convert::<StoredRule>(&earlier).into_rule(), rule);
-    rule.conditions.cookies.push("session".into());
-    let stored = StoredRule::from(rule);
-    assert_eq!(convert::<StoredRule>(&stored), stored);
-    assert_eq!(convert::<Earlier>(&stored), Earlier::default());
-    assert!(convert::<StoredRule>(&Earlier::default()).is_blank());
 }

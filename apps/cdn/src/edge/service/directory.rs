@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use aether_mesh::{Client, PeerId};
+use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
@@ -60,8 +60,6 @@ pub(in crate::edge) struct Directory {
     version: u64,
     own: SiteList,
     peers: BTreeMap<PeerId, Peer>,
-    /// The nodes of earlier releases, and the client for their service, by site.
-    earlier: BTreeMap<String, (BTreeSet<PeerId>, Client)>,
 }
 
 fn hash(site: &str) -> u64 {
@@ -70,7 +68,7 @@ fn hash(site: &str) -> u64 {
 
 impl Directory {
     pub(super) const fn new(version: u64) -> Self {
-        Self { version, own: SiteList::new(), peers: BTreeMap::new(), earlier: BTreeMap::new() }
+        Self { version, own: SiteList::new(), peers: BTreeMap::new() }
     }
 
     /// Adds one of this node's sites with the incarnation of its edge, or removes it.
@@ -91,36 +89,13 @@ impl Directory {
         has_changed
     }
 
-    /// Sets the nodes that serve each site under its own name only. `client` makes a site's client.
-    pub(super) fn set_earlier(
-        &mut self,
-        earlier: BTreeMap<String, BTreeSet<PeerId>>,
-        client: impl Fn(&str) -> Client,
-    ) {
-        let mut before = std::mem::take(&mut self.earlier);
-        for (site, peers) in earlier {
-            let client = before.remove(&site).map_or_else(|| client(&site), |(_, client)| client);
-            self.earlier.insert(site, (peers, client));
-        }
-    }
-
-    pub(super) fn earlier_client(&self, peer: &PeerId, site: &str) -> Option<Client> {
-        let (peers, client) = self.earlier.get(site)?;
-        peers.contains(peer).then(|| client.clone())
-    }
-
-    pub(in crate::edge) fn is_earlier(&self, peer: &PeerId, site: &str) -> bool {
-        self.earlier.get(site).is_some_and(|(peers, _)| peers.contains(peer))
-    }
-
     /// Returns the other nodes that say that they serve a site. Any node can, so they are
     /// untrusted.
     pub(in crate::edge) fn serving(&self, site: &str) -> Vec<PeerId> {
         let hash = hash(site);
         let peers = self.peers.iter();
         let peers = peers.filter(|(_, peer)| peer.is_listed && peer.sites.contains_key(&hash));
-        let earlier = self.earlier.get(site).into_iter().flat_map(|(peers, _)| peers);
-        peers.map(|(id, _)| id).chain(earlier).copied().collect()
+        peers.map(|(id, _)| *id).collect()
     }
 
     /// Returns the incarnation of a node's edge of a site, if it has one.

@@ -9,29 +9,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::EdgeService;
 use crate::edge::{Edge, peers::stranger};
 
-/// The endpoint whose calls name a site, and one of the [`OF_SITE`].
+/// The endpoint whose calls name a site, and the endpoint of its edge.
 pub(super) const SITE: &str = "site";
 pub(super) const HEARTBEAT: &str = "heartbeat";
 /// The endpoint that tells whether a node serves a name in another site than the caller's.
 pub(in crate::edge) const RIVAL: &str = "rival";
 
-/// The endpoints of a site's edge.
-pub(super) const OF_SITE: [&str; 11] = [
-    "applied",
-    "claim",
-    "explain",
-    "hold",
-    "host",
-    "purged",
-    "report",
-    "rows",
-    "rows-with-dns",
-    "serves",
-    "warm",
-];
-
 /// Maximum concurrent calls that a node serves.
-pub(super) const MAX_CALLS: u32 = 1024;
+const MAX_CALLS: u32 = 1024;
 
 fn decode<A: DeserializeOwned>(arguments: &Value) -> Result<A, Refusal> {
     Ok(arguments.deserialized()?)
@@ -42,7 +27,7 @@ fn encode(reply: &impl Serialize) -> Result<Value, Refusal> {
 }
 
 /// Answers a call to a site's edge.
-pub(super) async fn answer(
+async fn answer(
     edge: Edge,
     endpoint: &str,
     caller: PeerId,
@@ -55,18 +40,14 @@ pub(super) async fn answer(
         "hold" => encode(&edge.on_hold(caller, &decode::<String>(&value)?)?),
         #[cfg(feature = "hosting")]
         "host" => encode(&edge.on_host_call(caller, value).await?),
-        "purged" => encode(&edge.applied(caller, &[decode(&value)?]).await.iter().sum::<usize>()),
         "report" => encode(&edge.on_report(caller, decode(&value)?).await?),
-        "rows" | "rows-with-dns" => {
-            encode(&edge.on_rows(caller, decode(&value)?, endpoint != "rows")?)
-        }
-        "serves" => encode(&edge.first_served(&decode::<Vec<_>>(&value)?)),
+        "rows-with-dns" => encode(&edge.on_rows(caller, decode(&value)?)?),
         "warm" => encode(&edge.on_warm(caller, decode(&value)?).await?),
         _ => Err(Refusal::new(NO_ENDPOINT, "this edge doesn't have the endpoint")),
     }
 }
 
-/// The code of the refusal for an endpoint that an edge's release or features lack.
+/// The code of the refusal for an endpoint that an edge lacks.
 pub(in crate::edge) const NO_ENDPOINT: u32 = 3;
 
 impl EdgeService {

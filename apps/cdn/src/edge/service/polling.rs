@@ -1,19 +1,13 @@
 //! The task that keeps a node in touch with the others: a heartbeat with each, and a site's report
 //! to those that lack its news.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_mesh::{CallFailed, PeerId};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{
-    EdgeService, NAME, directory::Heartbeat, earlier::SiteServices, endpoints::HEARTBEAT, lock,
-};
+use super::{EdgeService, NAME, directory::Heartbeat, endpoints::HEARTBEAT, lock};
 use crate::{
     clock::clock,
     edge::{PEER_TIMEOUT, known_edges::fixed_addresses, purging::millis},
@@ -44,7 +38,6 @@ impl EdgeService {
     /// Runs for as long as the node has an edge.
     pub(super) async fn poll(self: Arc<Self>) {
         let mut polls = Polls::default();
-        let mut site_services = SiteServices::default();
         let mut rounds = interval(ROUND);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -63,7 +56,7 @@ impl EdgeService {
             if is_round {
                 self.probes.sweep();
             }
-            let has_changed = self.read_mesh(&mut site_services).await;
+            let has_changed = self.read_mesh().await;
             let due = self.directory().due(is_round);
             for peer in due {
                 polls.start((peer, None), Arc::clone(&self).send_heartbeat(peer));
@@ -75,7 +68,7 @@ impl EdgeService {
             };
             let addresses = fixed_addresses(&self.node).await;
             for edge in edges {
-                for peer in edge.tend(&addresses, is_round).await {
+                for peer in edge.maintain(&addresses, is_round).await {
                     if !self.directory().is_silent(&peer) {
                         polls.start((peer, Some(edge.inner.site.clone())), edge.clone().poll(peer));
                     }
@@ -86,24 +79,12 @@ impl EdgeService {
     }
 
     /// Finds the other nodes' services, and returns whether there are other nodes than before.
-    async fn read_mesh(self: &Arc<Self>, site_services: &mut SiteServices) -> bool {
+    async fn read_mesh(&self) -> bool {
         let mut all = self.node.services().await.unwrap_or_default();
         all.retain(|one| one.peer != self.node.id());
         let listed = all.iter().filter(|one| one.service == NAME).map(|one| one.peer).collect();
-        let mut earlier = BTreeMap::<_, BTreeSet<_>>::new();
-        for one in all {
-            if !BTreeSet::contains(&listed, &one.peer) && self.sites().contains_key(&one.service) {
-                earlier.entry(one.service).or_default().insert(one.peer);
-            }
-        }
-        site_services.update(self, &earlier).await;
-        self.links.retain(|(peer, name)| match earlier.get(name) {
-            Some(peers) => peers.contains(peer),
-            None => name == NAME && listed.contains(peer),
-        });
-        let mut directory = self.directory();
-        directory.set_earlier(earlier, |site| self.node.client(site));
-        directory.set_listed(&listed)
+        self.links.retain(&listed);
+        self.directory().set_listed(&listed)
     }
 
     async fn send_heartbeat(self: Arc<Self>, peer: PeerId) -> bool {

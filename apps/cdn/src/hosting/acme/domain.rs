@@ -51,7 +51,7 @@ impl Tally {
                 self.is_withheld |= answer.is_withheld;
             }
             // It orders its own certificates, so there is nothing to wait for.
-            Err(NoReply::EarlierRelease) => self.attendance.present += 1,
+            Err(NoReply::Unsupported) => self.attendance.present += 1,
             Err(NoReply::Starting | NoReply::Failed) => self.attendance.is_any_slow = true,
         }
     }

@@ -105,7 +105,7 @@ fn contents_decide_the_format_and_flags_the_encoding() {
     sum().file("a.csv", b"PAR1\x15\x04").fails_with("Parquet");
     let mut job = Fixture::new(columns("k", ""), folds("count"))
         .file("a", b"k\nZo\xeb\n")
-        .file("b", "k\nZoë\n");
+        .file("b", "\u{feff}k\nZoë\n");
     assert!(job.run().unwrap().notes[0].contains("--encoding"));
     job.program.query.hints.encoding = Some(Encoding::Windows1252);
     assert_eq!(job.text(), "Zoë\t2\n");

@@ -122,9 +122,9 @@ impl Rules {
         }
         // A map, or a pipeline that reads no field, gets any bytes.
         let is_text = self.pipeline.map.is_none() && self.reads_json;
-        // Only UTF-16 starts like this.
+        // Only the byte order mark of UTF-16 starts like this.
         if is_text
-            && matches!(payload[..], [0 | 0xfe | 0xff, ..] | [_, 0, ..])
+            && matches!(payload[..], [0xfe | 0xff, ..])
             && let Ok(Some(text)) = table::decode(payload, &Hints::NONE)
         {
             *payload = text;

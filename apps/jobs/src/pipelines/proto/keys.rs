@@ -1,7 +1,7 @@
 //! Keys that are written in several ways: `7`, `"7"` and `7.0` are one, but `"07"` is another.
 //!
 //! A key is the JSON of each of its fields, with a line break after it. Its windows are stored
-//! under the spelling that opened them, so that journals mean the same to members of all releases.
+//! under the spelling that opened them, which is the one that journals have.
 
 use std::{borrow::Cow, cmp::min_by_key, collections::BTreeMap};
 

@@ -28,8 +28,7 @@ pub(super) struct Traits {
     pub(super) currencies: Vec<(Cell, &'static str)>,
 }
 
-/// What the earlier rows have settled. A member of release 0.1.1 forgets it, and rejects both
-/// currencies and such decimal commas.
+/// What the earlier rows have settled.
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
 pub(super) struct Notation {

@@ -49,7 +49,7 @@ pub(crate) struct Progress {
     #[n(7)] pub(super) signs: Option<Signs>,
 }
 
-/// What a part has noticed about its events. A member of the first release forgets it.
+/// What a part has noticed about its events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[rustfmt::skip]
 pub(super) struct Signs {

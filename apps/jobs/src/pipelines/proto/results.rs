@@ -81,7 +81,7 @@ impl Results {
             }
         }
         if window.has_overflowed {
-            push(r#""@error""#, &quoted("overflow on a member of an older release: upgrade it"));
+            push(r#""@error""#, &quoted("values were dropped, because their sum overflowed"));
         }
         (json + "}").into_bytes()
     }

@@ -75,7 +75,7 @@ pub(super) struct Span {
     #[n(1)] pub(super) end: i64,
     #[n(2)] pub(super) count: u64,
     #[n(3)] pub(super) values: Vec<Partial>,
-    /// Whether a member of the first release dropped values, whose sum needed too many digits.
+    /// Set only in stored spans that lack values, because their sum needed too many digits.
     #[n(4)] pub(super) has_overflowed: bool,
     #[n(5)] spelling: Option<Box<Spelling>>,
     /// One for each value, in all spans or in none.

@@ -36,7 +36,7 @@ pub(crate) struct Table {
     guesses_header: bool,
 }
 
-/// Returns a message as UTF-8, if it is in another encoding that is recognized or given.
+/// Returns a message as UTF-8, if it is in another encoding that is marked or given.
 pub(super) fn decode(payload: &[u8], hints: &Hints) -> Result<Option<Vec<u8>>, String> {
     if hints.encoding.is_none() && !needs_decoder(payload).map_err(|error| error.to_string())? {
         return Ok(None);

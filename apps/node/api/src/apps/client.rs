@@ -61,11 +61,7 @@ impl Client {
 
     /// Fetches and serves the app of a ticket, or follows that of a link.
     pub async fn open_app(&self, ticket: &str, name: Option<&str>) -> Result<App, ClientError> {
-        let body = AppTicket {
-            ticket: ticket.to_owned(),
-            name: name.map(str::to_owned),
-            _non_exhaustive: (),
-        };
+        let body = AppTicket { ticket: ticket.to_owned(), name: name.map(str::to_owned) };
         self.json(self.request(Method::POST, &["apps"], &[])?.json(&body)).await
     }
 

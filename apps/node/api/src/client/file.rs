@@ -19,7 +19,7 @@ pub struct ApiFile {
     pub pid: u32,
     /// The node's peer id.
     pub peer: String,
-    /// An admin token, which a node of release 0.1 may lack. It is secret, so [`Debug`](fmt::Debug)
+    /// An admin token, which a node of 0.1.2 may lack. It is secret, so [`Debug`](fmt::Debug)
     /// hides it. The node rotates it before it expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,

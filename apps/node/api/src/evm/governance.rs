@@ -26,9 +26,6 @@ pub struct ChainGovernance {
     pub deployers: Vec<String>,
     /// The proposals that wait for more votes.
     pub votes: Vec<ChainProposal>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A scheduled version of a chain's rules. It also waits until a quorum has it.
@@ -38,9 +35,6 @@ pub struct ChainUpgrade {
     pub rules: u64,
     /// The block that was named for it.
     pub block: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Decisions that some validators have voted for.
@@ -54,9 +48,6 @@ pub struct ChainProposal {
     pub stake: u64,
     /// The stake with which the proposal passes.
     pub quorum: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A validator's vote.
@@ -72,15 +63,12 @@ pub struct ChainVote {
     /// Has no effect. The commands of release 0.1.2 send it.
     #[serde(default)]
     pub force: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl ChainVote {
     /// Returns a vote for these decisions.
     pub const fn new(decisions: Vec<String>) -> Self {
-        Self { decisions, withdraw: false, force: false, _non_exhaustive: () }
+        Self { decisions, withdraw: false, force: false }
     }
 }
 
@@ -93,9 +81,6 @@ pub struct ChainVoted {
     pub proposal: Option<ChainProposal>,
     /// The chain after the vote.
     pub governance: ChainGovernance,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// What has become of a vote.

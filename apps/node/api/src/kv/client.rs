@@ -5,12 +5,10 @@ mod scan;
 use aether_mesh::PeerId;
 use bytes::Bytes;
 use reqwest::{Method, RequestBuilder};
-use tokio::io::AsyncWrite;
 
 use super::{KvLocks, KvRestore, KvStore, KvStores, NewKvStore, STORE};
 use crate::{
     client::{Client, ClientError, TIMEOUT},
-    raft::{KvTicket, client::BackupSource},
     replication::kind::Cluster,
 };
 
@@ -39,19 +37,9 @@ impl Client {
         self.json(self.to_stores(Method::POST, &[])?.json(new).timeout(TIMEOUT)).await
     }
 
-    /// Creates a store from a backup. The request has no timeout.
-    pub async fn restore_store(&self, restore: &KvRestore) -> Result<KvStore, ClientError> {
-        self.restore_store_over(restore, false).await
-    }
-
     /// Joins a store, without waiting until the node has caught up.
     pub async fn join_store(&self, ticket: &str) -> Result<KvStore, ClientError> {
         self.join_cluster(&STORE, ticket).await
-    }
-
-    /// Returns a ticket for joining a store.
-    pub async fn store_ticket(&self, store: &str) -> Result<KvTicket, ClientError> {
-        self.cluster_ticket(Cluster::store(store)).await
     }
 
     /// Removes a member of a store.
@@ -63,12 +51,6 @@ impl Client {
     /// members.
     pub async fn leave_store(&self, store: &str, force: bool) -> Result<(), ClientError> {
         self.leave_cluster(Cluster::store(store), force).await
-    }
-
-    /// Recovers a store that has lost its majority, by creating a new store from the node's
-    /// replica.
-    pub async fn recover_store(&self, store: &str) -> Result<KvStore, ClientError> {
-        self.recover_as(Cluster::store(store), false).await
     }
 
     /// Sets a store's quota.
@@ -96,16 +78,6 @@ impl Client {
     /// Deletes a key, if it exists.
     pub async fn delete_from_store(&self, store: &str, key: &str) -> Result<(), ClientError> {
         self.replicated(self.to_stores(Method::DELETE, &[store, "keys", key])?).await.map(drop)
-    }
-
-    /// Writes a store's backup. The outer error comes from the node, and the inner one from the
-    /// writer.
-    pub async fn back_up_store(
-        &self,
-        store: &str,
-        to: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<std::io::Result<()>, ClientError> {
-        self.back_up(Cluster::store(store), BackupSource::Current, to).await
     }
 
     /// Like [`restore_store`](Self::restore_store); with `replace`, replaces the node's existing

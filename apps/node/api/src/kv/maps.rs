@@ -21,9 +21,6 @@ pub struct ShardmapRecovery {
     pub recovered: Vec<usize>,
     /// The shards with no surviving replica. They start empty.
     pub emptied: Vec<usize>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The node's sharded maps.

@@ -21,33 +21,14 @@ use crate::{
 };
 
 impl Client {
-    /// Founds a ledger.
-    pub async fn create_ledger(&self, new: &NewLedger) -> Result<Group, ClientError> {
-        let request = self.http.post(self.path(["v1", "ledgers"])?).json(new);
-        self.json(request.timeout(TIMEOUT)).await
-    }
-
-    /// Founds a ledger whose refused calls are free.
-    pub async fn create_lenient_ledger(&self, new: &NewLedger) -> Result<Group, ClientError> {
-        let mut url = self.path(["v1", "ledgers"])?;
-        url.set_query(Some("lenient=true"));
-        self.json(self.http.post(url).json(new).timeout(TIMEOUT)).await
-    }
-
-    /// Founds a ledger with an edition, or with an account that receives all fees.
-    pub async fn create_ledger_with(
+    /// Founds a ledger, in which `fees_to` receives all fees.
+    pub async fn create_ledger(
         &self,
         new: &NewLedger,
-        edition: Option<u8>,
         fees_to: Option<Address>,
     ) -> Result<Group, ClientError> {
         let mut url = self.path(["v1", "ledgers"])?;
-        let edition = edition.map(|edition| ("edition", edition.to_string()));
-        for (name, value) in
-            edition.into_iter().chain(fees_to.map(|to| ("fees_to", to.to_string())))
-        {
-            url.query_pairs_mut().append_pair(name, &value);
-        }
+        url.set_query(fees_to.map(|account| format!("fees_to={account}")).as_deref());
         self.json(self.http.post(url).json(new).timeout(TIMEOUT)).await
     }
 

@@ -60,7 +60,7 @@ impl<'de> Visitor<'de> for BalancesVisitor {
     }
 }
 
-/// Defines amounts that serialize as both a number and a string. Earlier releases omit the string.
+/// Defines amounts that serialize as both a number and a string. A reader takes either.
 macro_rules! number_and_text {
     ($($name:ident $schema:ident $text:ident: $doc:literal)*) => { $(
         pub(crate) mod $name {

@@ -22,11 +22,7 @@ pub struct LedgerRules {
     #[serde(default)]
     pub strict: bool,
     /// 2 if request ids are in the state, and staked validators can be expelled; otherwise 1.
-    #[serde(default = "first_edition")]
     pub edition: u8,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A scheduled upgrade of a ledger's rules.
@@ -36,9 +32,6 @@ pub struct LedgerUpgrade {
     pub version: u32,
     /// The first block that is executed by it.
     pub height: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A name that is registered on a ledger.
@@ -52,9 +45,6 @@ pub struct LedgerName {
     /// The account that may change or release the name.
     #[schema(value_type = String)]
     pub owner: Address,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A token that was issued on a ledger.
@@ -70,9 +60,6 @@ pub struct LedgerToken {
     #[serde(flatten, with = "exact::amount")]
     #[schema(value_type = exact::amount::LedgerAmount)]
     pub amount: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// An escrow that has not been settled.
@@ -99,11 +86,4 @@ pub struct LedgerEscrow {
     pub amount: u64,
     /// The time from which the payer may reclaim the funds, in milliseconds since 1970.
     pub until_ms: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
-}
-
-const fn first_edition() -> u8 {
-    1
 }

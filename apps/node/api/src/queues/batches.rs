@@ -28,7 +28,4 @@ pub struct TaskRefusal {
     pub task: u64,
     /// Why it wasn't changed.
     pub error: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

@@ -30,9 +30,6 @@ pub struct StreamDetails {
     /// The stream's consumers, except for those that exist only in one NATS listener and aren't
     /// stored in the broker.
     pub consumers: Vec<StreamConsumer>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A stream's limits. An omitted field means unlimited.
@@ -47,9 +44,6 @@ pub struct StreamLimits {
     pub max_per_subject: Option<u64>,
     /// The age in seconds at which a message is removed.
     pub max_age_seconds: Option<f64>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A message in a stream.
@@ -84,9 +78,6 @@ pub struct StreamHeader {
 pub struct StreamPurged {
     /// The number of messages that were removed.
     pub messages: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl From<Message> for StreamMessage {

@@ -28,7 +28,7 @@ pub enum BackupSource {
 
 impl Client {
     /// Returns the other nodes that are in an unrelated cluster of the same kind and name.
-    pub async fn namesakes(&self, cluster: Cluster<'_>) -> Result<Vec<PeerId>, ClientError> {
+    pub async fn name_conflicts(&self, cluster: Cluster<'_>) -> Result<Vec<PeerId>, ClientError> {
         let query: Query<'_> = &[("kind", &cluster.kind.id.as_str()), ("name", &cluster.name)];
         let request = self.request(Method::GET, &["replication", "namesakes"], query)?;
         self.json(request.timeout(TIMEOUT)).await

@@ -44,9 +44,6 @@ pub struct ReplicaHealth {
     pub has_last_copy: bool,
     /// The members of a store or broker, or the nodes of a map.
     pub members: Vec<Replica>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// What a node's member of a replicated service does, or why it can't.
@@ -115,9 +112,6 @@ pub struct ReplicaConcern {
     pub summary: String,
     /// What to do about it.
     pub advice: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The kind of a [`ReplicaConcern`].
@@ -223,6 +217,6 @@ impl From<ReplicaHealth> for Replication {
             summary += &format!("; {}", concern.summary);
             advice.get_or_insert(concern.advice);
         }
-        Self { kind, name, state, summary, advice, spare, has_joined, members, _non_exhaustive: () }
+        Self { kind, name, state, summary, advice, spare, has_joined, members }
     }
 }

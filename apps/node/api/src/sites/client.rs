@@ -3,8 +3,7 @@
 use reqwest::Url;
 
 use super::{
-    Site, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteSource,
-    SiteWarmed,
+    Site, SiteExplanation, SiteMaintenance, SiteReceipt, SiteSource, SiteWarmed,
     edges::{SiteDetails, SiteDrain, SitePartner, SitePattern},
     purges::{SitePurged, SitePurges},
     rules::{SiteRuleChange, SiteRuleVerdict, SiteVisit},
@@ -60,26 +59,6 @@ impl Client {
         self.json(self.http.post(self.site_url(Some("rollback"), host)?).timeout(TIMEOUT)).await
     }
 
-    /// Sets or removes a caching rule for part of a site.
-    pub async fn set_rule(
-        &self,
-        host: Option<&str>,
-        rule: &SiteRule,
-    ) -> Result<SiteReceipt, ClientError> {
-        let url = self.site_url(Some("rules"), host)?;
-        self.json(self.http.put(url).json(rule).timeout(TIMEOUT)).await
-    }
-
-    /// Purges cached responses on all nodes that serve a site.
-    pub async fn purge(
-        &self,
-        host: Option<&str>,
-        purge: &SitePurge,
-    ) -> Result<SiteReceipt, ClientError> {
-        let url = self.site_url(Some("purge"), host)?;
-        self.json(self.http.post(url).json(purge).timeout(TIMEOUT)).await
-    }
-
     /// Purges up to 1,000 URLs, prefixes and tags at once.
     pub async fn purge_many(
         &self,
@@ -125,16 +104,6 @@ impl Client {
     pub async fn site_details(&self, host: Option<&str>) -> Result<SiteDetails, ClientError> {
         let url = self.site_url(Some("details"), host)?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
-    }
-
-    /// Sets or removes the rule for a pattern.
-    pub async fn set_pattern(
-        &self,
-        host: Option<&str>,
-        rule: &SitePattern,
-    ) -> Result<SiteReceipt, ClientError> {
-        let url = self.site_url(Some("patterns"), host)?;
-        self.json(self.http.put(url).json(rule).timeout(TIMEOUT)).await
     }
 
     /// Starts or stops draining the node's edge. A draining edge reports that it is not ready and

@@ -34,9 +34,6 @@ pub struct SiteDetails {
     pub partners_with_certificates: Vec<String>,
     /// The certificates of all sites of this node.
     pub certificates: Vec<SiteCertificate>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// An edge of a site.
@@ -45,8 +42,7 @@ pub struct SiteDetails {
 pub struct SiteMember {
     /// The edge's peer id.
     pub peer: String,
-    /// `ready`, `starting`, `unable`, `draining`, `stopped` or `silent`; `unknown` if the edge
-    /// runs an earlier release.
+    /// `ready`, `starting`, `unable`, `draining`, `stopped` or `silent`.
     pub state: String,
     /// The addresses at which clients reach the edge.
     #[schema(value_type = Vec<String>)]
@@ -61,8 +57,7 @@ pub struct SiteMember {
     /// What keeps the edge from serving the site or one of its names, as it has last reported.
     #[serde(default)]
     pub obstacles: Vec<SiteObstacle>,
-    /// Whether the edge holds all published files; `null` if the site has an origin, or the edge
-    /// runs an earlier release.
+    /// Whether the edge holds all published files; `null` if the site has an origin.
     #[serde(default)]
     pub holds_files: Option<bool>,
 }
@@ -134,9 +129,6 @@ pub struct SiteFigures {
     pub peer_responses: u64,
     /// Body bytes received from other edges.
     pub peer_bytes: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl From<Figures> for SiteFigures {
@@ -150,7 +142,6 @@ impl From<Figures> for SiteFigures {
             origin_bytes: figures.origin_bytes,
             peer_responses: figures.peer_responses,
             peer_bytes: figures.peer_bytes,
-            _non_exhaustive: (),
         }
     }
 }

@@ -33,7 +33,6 @@ pub struct SitePattern {
     pub temporary: bool,
     /// The URL of an origin server to use instead of the site's source.
     pub origin: Option<String>,
-    // Earlier releases refuse fields that they don't know, so unused ones are left out.
     /// The requests that the rule is limited to.
     #[serde(skip_serializing_if = "SiteConditions::is_empty")]
     pub conditions: SiteConditions,
@@ -52,9 +51,6 @@ pub struct SitePattern {
     /// The path of a page to serve in place of status 404, to clients that want a page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl From<PathRule> for SitePattern {
@@ -75,7 +71,6 @@ impl From<PathRule> for SitePattern {
             block: rule.blocks,
             rate: rule.rate,
             fallback: rule.fallback,
-            _non_exhaustive: (),
         }
     }
 }
@@ -126,9 +121,6 @@ pub struct SiteConditions {
     pub unless_client: Vec<String>,
     /// Methods, such as `POST`.
     pub if_method: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl SiteConditions {
@@ -147,7 +139,6 @@ impl From<Conditions> for SiteConditions {
             if_client: conditions.clients,
             unless_client: conditions.not_clients,
             if_method: conditions.methods,
-            _non_exhaustive: (),
         }
     }
 }
@@ -177,7 +168,7 @@ pub struct SiteRuleChange {
     pub replaced: Option<SitePattern>,
     /// The peer ids of the edges that haven't confirmed. They apply the change as soon as they can.
     pub missed: Vec<String>,
-    /// The peer ids of the edges whose release lacks a part of the rule.
+    /// Always empty. The commands of 0.1.2 need the field.
     pub outdated: Vec<String>,
 }
 
@@ -187,7 +178,7 @@ impl From<RuleChange> for SiteRuleChange {
             receipt: report.receipt().into(),
             replaced: replaced.map(Into::into),
             missed: ids(&report.missed),
-            outdated: ids(&report.outdated),
+            outdated: Vec::new(),
         }
     }
 }

@@ -26,9 +26,6 @@ pub struct SiteSummary {
     /// What must happen before this edge may stop: there are others, but none could take over.
     #[serde(default)]
     pub waits_for: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A purge that an edge has applied. Another edge has applied it too if it lists the same `id` with
@@ -40,7 +37,4 @@ pub struct SiteAppliedPurge {
     pub id: String,
     /// When that edge last made this purge, by its clock, in milliseconds since 1970.
     pub at_ms: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

@@ -196,15 +196,6 @@ impl Client {
         self.json(request.body(Body::wrap_stream(archive))).await
     }
 
-    /// Discards a space's obsolete payloads. With `dry_run`, only reports them.
-    pub async fn compact_space(
-        &self,
-        space: &str,
-        dry_run: bool,
-    ) -> Result<SpaceCompacted, ClientError> {
-        self.compact_space_as(space, dry_run, None).await
-    }
-
     /// Like [`compact_space`](Self::compact_space), with the recovery words of the space's owner.
     pub async fn compact_space_as(
         &self,
@@ -244,12 +235,6 @@ impl Client {
     ) -> Result<(), ClientError> {
         let url = self.path(["v1", "spaces", space, "members", &peer.to_string()])?;
         self.send(self.http.put(url).json(&role).timeout(TIMEOUT)).await.map(drop)
-    }
-
-    /// Removes a node from a space.
-    pub async fn expel_space(&self, space: &str, peer: &PeerId) -> Result<(), ClientError> {
-        let url = self.path(["v1", "spaces", space, "members", &peer.to_string()])?;
-        self.send(self.http.delete(url).timeout(TIMEOUT)).await.map(drop)
     }
 
     /// Closes a space, so that the node stops participating in it.

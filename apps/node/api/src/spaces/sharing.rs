@@ -75,9 +75,6 @@ pub struct SpacePeople {
     pub access: String,
     /// Each person followed by their nodes, and then the other nodes.
     pub people: Vec<SpaceParticipant>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A person, a node or a keeper in a space.
@@ -95,9 +92,6 @@ pub struct SpaceParticipant {
     pub person_name: Option<String>,
     /// The node's name, if that person has confirmed the node.
     pub name: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Parameters for an invite.
@@ -124,7 +118,4 @@ pub struct SpaceInvite {
     pub is_standing: bool,
     /// The secret that is joined with like a ticket; only in the response that makes it.
     pub link: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

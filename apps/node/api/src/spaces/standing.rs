@@ -11,9 +11,6 @@ pub struct SpaceStanding {
     pub role: Option<String>,
     /// The current problems.
     pub problems: Vec<SpaceProblem>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// The bytes of a space's entries on one node, without attachments and before compression. In a
@@ -28,9 +25,6 @@ pub struct SpaceBytes {
     pub trashed: u64,
     /// Whether the space has checkpoints, or will have when one pays.
     pub has_checkpoints: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// Something that the user of a space should know.
@@ -46,9 +40,6 @@ pub struct SpaceProblem {
     pub message: String,
     /// Whether somebody has to act. Only then is it one of the space's `warnings`.
     pub is_warning: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A change in a space. Sent as a server-sent event named after the variant.

@@ -29,9 +29,6 @@ pub struct SpaceTrashItem {
     /// For revoked writes that the node lacks: the connected node that says that it has them.
     #[schema(value_type = Option<String>)]
     pub holder: Option<PeerId>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// What to restore: one item, or else all that a device has deleted or changed since a time.
@@ -45,9 +42,6 @@ pub struct SpaceRestore {
     pub device: Option<PeerId>,
     /// The time, by that node's clock (RFC 3339).
     pub since: Option<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// What has come back from the trash.
@@ -67,9 +61,6 @@ pub struct SpaceRestored {
     pub recent: Vec<String>,
     /// The files whose content is on no running node.
     pub unavailable: Vec<String>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 impl Client {

@@ -17,9 +17,6 @@ pub struct SpaceUser {
     pub node: PeerId,
     /// Whether they are a guest of that node.
     pub is_guest: bool,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A visitor of an app, who uses a space through a member's node.
@@ -32,7 +29,4 @@ pub struct SpaceGuest {
     pub name: String,
     /// `reader` or `writer`, or `owner` if the guest has created the space.
     pub role: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }

@@ -5,7 +5,7 @@ mod decisions;
 use std::{path::PathBuf, time::Duration};
 
 use aether_evm::{
-    Address, ChainConfig, RULES, U256, dev,
+    Address, ChainConfig, U256, dev,
     text::{parse_address, parse_amount},
 };
 use aether_node_frame::{
@@ -107,9 +107,6 @@ pub(crate) struct Parameters {
     pub(super) history: Duration,
     #[command(flatten)]
     pub(super) policy: Box<Policy>,
-    /// The version of the rules. Default: the latest that all nodes of the mesh have
-    #[arg(long, value_name = "VERSION", value_parser = typed::number::<u64>)]
-    pub(super) rules: Option<u64>,
 }
 
 impl Parameters {
@@ -119,7 +116,6 @@ impl Parameters {
         config.gas_limit = self.gas_limit.unwrap_or(config.gas_limit);
         config.governor = self.governor;
         config.history = self.history;
-        config.rules = self.rules.unwrap_or(RULES);
         config.decisions = self.policy.initial();
     }
 }

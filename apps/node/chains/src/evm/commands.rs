@@ -69,9 +69,8 @@ async fn init(common: &Common, args: Init) -> anyhow::Result<()> {
         gas_limit: parameters.gas_limit,
         governor: parameters.governor.map(|governor| governor.to_string()),
         history_seconds: Some(parameters.history.as_secs()),
-        rules: parameters.rules,
+        rules: None,
         decisions: parameters.policy.initial().iter().map(ToString::to_string).collect(),
-        _non_exhaustive: (),
     };
     let group = node.explain(match file {
         Some(file) => node.client.import_chain(&ChainImport::new(request, file.to_json())).await,

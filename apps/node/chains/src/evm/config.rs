@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
 use aether_evm::{
-    Address, ChainConfig, ConfigError, RULES, Retention, U256,
+    Address, ChainConfig, ConfigError, Retention, U256,
     text::{format_amount, parse_address, parse_amount},
 };
 use aether_node_frame::{
@@ -182,8 +182,7 @@ pub(super) fn founded(sources: &Sources) -> Result<Vec<(String, ChainConfig)>, S
     let chain = |entry: &String| {
         let invalid = || format!("invalid chain {entry:?}: expected NAME=CHAIN_ID");
         let (name, id) = entry.split_once('=').ok_or_else(invalid)?;
-        let mut config =
-            ChainConfig::new(typed::number(id).map_err(|_| invalid())?).with_rules(RULES);
+        let mut config = ChainConfig::new(typed::number(id).map_err(|_| invalid())?);
         config.accounts.clone_from(&accounts);
         config.check().map_err(|error| match error {
             ConfigError::Unfunded => "requires cluster.chain_accounts, to pay for gas".to_owned(),

@@ -89,7 +89,9 @@ fn configure(new: &NewChain, file: Option<&GenesisFile>) -> Result<ChainConfig, 
     let chain_id = chain_id.map_or_else(random_chain_id, Ok).map_err(invalid)?;
     let mut config =
         file.map_or_else(|| ChainConfig::new(chain_id), |file| file.full_config(chain_id));
-    config.rules = new.rules.unwrap_or(RULES);
+    if let Some(rules) = new.rules.filter(|rules| *rules != RULES) {
+        return Err(invalid(format!("invalid rules version {rules}: new chains have {RULES}")));
+    }
     config.decisions.extend(votes::parse(&new.decisions)?);
     let balance = |(address, wei): (&String, &String)| {
         Ok((parse_address(address)?, parse_amount(wei, "wei")?))
@@ -137,7 +139,6 @@ async fn describe(api: &Api, entry: &GroupEntry) -> Result<Chain, Problem> {
         history_seconds: config.history.as_secs(),
         oldest_block,
         oldest_state,
-        _non_exhaustive: (),
     })
 }
 
@@ -259,5 +260,5 @@ async fn prove(
     let proof = proof?.ok_or_else(missing)?;
     let row = ProofFile::new(Proved::Row { key: proof.key, proof: proof.row }, handovers);
     let inclusion = proof.inclusion.map(|inclusion| json!(inclusion));
-    Ok(Json(ChainProof { row: BASE64.encode(&row.encode()), inclusion, _non_exhaustive: () }))
+    Ok(Json(ChainProof { row: BASE64.encode(&row.encode()), inclusion }))
 }

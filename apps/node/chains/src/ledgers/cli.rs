@@ -115,17 +115,9 @@ pub struct Init {
     /// address or key name. Without one, the validators vote [default: nobody]
     #[arg(long, value_name = "WHO", value_parser = typed::trimmed::<String>)]
     pub(super) governor: Option<String>,
-    /// Make refused calls free until version 3 of the rules
-    #[arg(long)]
-    pub(super) lenient: bool,
-    /// 1 reaches the second edition only with version 4 of the rules [default: 2]
-    #[arg(long, value_name = "NUMBER", value_parser = typed::count::<u8>)]
-    #[arg(conflicts_with = "lenient")]
-    pub(super) edition: Option<u8>,
     /// Account that receives all fees: an address or key name [default: each block's validator,
     /// which runs `collect`]
     #[arg(long, value_name = "WHO", value_parser = typed::trimmed::<String>)]
-    #[arg(conflicts_with = "lenient")]
     pub(super) fees_to: Option<String>,
 }
 

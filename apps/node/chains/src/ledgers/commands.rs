@@ -13,9 +13,8 @@ mod signing;
 
 use std::{collections::BTreeMap, ops::Range};
 
-use aether_consensus::{Ticket, TicketTarget};
 use aether_ledger::{
-    Address, GenesisConfig, NodeKey, RequestId,
+    Address, NodeKey, RequestId,
     tokens::{Call, Escrow},
 };
 use aether_mesh::{
@@ -133,18 +132,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
 }
 
 async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()> {
-    let Init {
-        new,
-        fund,
-        accounts_of,
-        fee,
-        fee_per_byte,
-        staking,
-        governor,
-        lenient,
-        edition,
-        fees_to,
-    } = args;
+    let Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor, fees_to } = args;
     let node = Connected::new(common, &new.remote)?;
     let mut accounts = match accounts_of {
         Some(other) => accounts::spendable(&node, &other).await?,
@@ -162,32 +150,8 @@ async fn init(common: &Common, wallet: &Wallet, args: Init) -> anyhow::Result<()
         group.validators = 1;
     }
     let new = NewLedger { group, accounts, fee, fee_per_byte, staking, governor };
-    let created = match lenient {
-        true => node.client.create_lenient_ledger(&new).await,
-        false => node.client.create_ledger_with(&new, edition, fees_to).await,
-    };
-    let group = node.explain(created)?;
-    note_if_lenient(&node, &group.id, &new).await?;
+    let group = node.explain(node.client.create_ledger(&new, fees_to).await)?;
     print_ticket(common, &node, &group).await
-}
-
-/// Says how a new ledger that began lenient becomes strict.
-async fn note_if_lenient(node: &Connected, id: &str, new: &NewLedger) -> anyhow::Result<()> {
-    let ticket = node.explain(node.client.group_ticket(id).await)?;
-    let application = match Ticket::decode(&ticket.ticket)?.target {
-        TicketTarget::Genesis(genesis) => genesis.application,
-        TicketTarget::Draft(draft) => draft.application,
-    };
-    if GenesisConfig::decode(&application)?.encode_lenient() == application {
-        let name = &new.group.name;
-        let call = r#"{"upgrade": {"rules": 3, "height": BLOCK}}"#;
-        let how = match new.governor {
-            Some(_) => format!("the governor runs `aether ledger call {name} '{call}'`"),
-            None => format!("validators run `aether ledger vote {name} --rules 3`"),
-        };
-        output::note(&format!("refused calls are free until {how}"));
-    }
-    Ok(())
 }
 
 async fn vote(common: &Common, args: &GroupCallArgs, version: u32) -> anyhow::Result<()> {

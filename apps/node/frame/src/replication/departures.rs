@@ -1,8 +1,8 @@
 //! The replicated resources that this node's operator has told it to leave.
 //!
 //! The other members may still count on the node, as they do if it has lost its data. These rows
-//! tell the two cases apart, because they are lost with that data. Releases up to 0.1.1 kept no
-//! such rows, so a store that they have used may lack some.
+//! tell the two cases apart, because they are lost with that data. A store that is older than
+//! these rows may lack some.
 
 use aether_mesh::Node;
 use aether_node_api::replication::kind::Kind;

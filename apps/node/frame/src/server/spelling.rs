@@ -130,7 +130,7 @@ pub(super) async fn normalize(
     limited.extensions_mut().clone_from(&head.extensions);
     let bytes = Bytes::from_request(limited, &()).await;
     let bytes = bytes.map_err(|refusal| Problem::new(refusal.status(), refusal.body_text()))?;
-    let has_mark = matches!(bytes.first(), Some(0xef | 0xfe | 0xff));
-    let text = has_mark.then(|| typed::decode(&bytes).ok()).flatten();
-    Ok(Request::from_parts(head, text.map_or_else(|| Body::from(bytes), Body::from)))
+    let text =
+        typed::decode(&bytes).map_err(|error| malformed(format!("invalid body: {error}")))?;
+    Ok(Request::from_parts(head, Body::from(text)))
 }

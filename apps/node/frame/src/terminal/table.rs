@@ -8,7 +8,7 @@ use crate::typed;
 /// The form of a table, as far as it shouldn't be detected.
 #[derive(Clone, Debug, Default, Args)]
 pub struct FormFlags {
-    /// Encoding of a table that is neither UTF-8 nor UTF-16
+    /// Encoding of a table that isn't UTF-8 and has no byte order mark
     #[arg(long, value_enum, ignore_case = true)]
     encoding: Option<Encoding>,
     /// Separator of cells: a character, or tab, comma, semicolon, pipe or space [default: detected]
@@ -47,6 +47,12 @@ enum Encoding {
     /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1
     #[value(name = "windows-1252", aliases = ["latin1", "latin-1", "iso-8859-1", "cp1252"])]
     Windows1252,
+    /// UTF-16, little endian
+    #[value(name = "utf-16le")]
+    Utf16Le,
+    /// UTF-16, big endian
+    #[value(name = "utf-16be")]
+    Utf16Be,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -83,8 +89,11 @@ impl FormFlags {
     /// Returns what the flags say.
     pub fn to_hints(&self) -> Hints {
         let mut hints = Hints::NONE;
-        hints.encoding =
-            self.encoding.map(|Encoding::Windows1252| aether_tables::Encoding::Windows1252);
+        hints.encoding = self.encoding.map(|encoding| match encoding {
+            Encoding::Windows1252 => aether_tables::Encoding::Windows1252,
+            Encoding::Utf16Le => aether_tables::Encoding::Utf16Le,
+            Encoding::Utf16Be => aether_tables::Encoding::Utf16Be,
+        });
         hints.separator = self.separator;
         hints.quoting = self.quoting.map(|quoting| match quoting {
             Quoting::Double => aether_tables::Quoting::Double,

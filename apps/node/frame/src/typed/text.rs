@@ -30,19 +30,13 @@ pub fn lowercase<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, and drops the mark.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (units, []) = bytes.as_chunks() else { return None };
-        char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
-    };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => str::from_utf8(bytes).ok().map(|text| text.trim_start_matches(BYTE_ORDER_MARK).into()),
-    };
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
     // UTF-32, and UTF-16 without a mark, would pass for text that is full of NULs.
-    text.filter(|text| !text.contains('\0')).ok_or_else(|| {
-        io::Error::new(io::ErrorKind::InvalidData, "it is not valid UTF-8 text; save it as UTF-8")
-    })
+    if is_malformed || text.contains('\0') {
+        let advice = "it is not valid UTF-8 text; save it as UTF-8";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, advice));
+    }
+    Ok(text.into_owned())
 }
 
 /// Like [`decode`], for text that is stored: UTF-8 is kept byte for byte.

@@ -9,7 +9,6 @@ use std::{
 
 use aether_backup::{STORE, Summary, UNFINISHED, restore, save, verify};
 use aether_consensus::Restored;
-use aether_node_api::client::ClientError;
 #[cfg(unix)]
 use aether_node_frame::terminal::system_node;
 use aether_node_frame::{
@@ -154,12 +153,7 @@ fn download(
 ) -> anyhow::Result<Summary> {
     let node = Connected::new(common, remote)?;
     let request = async { node.client.send(node.client.get("/v1/backup")).await };
-    let response = match runtime.block_on(request) {
-        Err(ClientError::Refused(problem)) if problem.status == 404 => {
-            bail!("the node runs a release without backups: stop it, and pass --stopped")
-        }
-        response => node.explain(response)?,
-    };
+    let response = node.explain(runtime.block_on(request))?;
     copy_checked(Download { runtime, response, piece: Bytes::new() }, out)
 }
 

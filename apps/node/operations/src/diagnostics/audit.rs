@@ -117,7 +117,7 @@ impl Audit {
         let data = self.0.data.clone();
         let entries =
             aether_task::spawn_blocking(move || files::read(&data, kind, limit)).await??;
-        Ok(AuditLog { entries, lost: self.0.lost.get(), _non_exhaustive: () })
+        Ok(AuditLog { entries, lost: self.0.lost.get() })
     }
 }
 

@@ -69,7 +69,7 @@ async fn read_audit(
             }
             let entries = audit::files::read(&data, kind, limit)
                 .with_context(|| format!("can't read the audit log in {}", data.display()))?;
-            Ok(AuditLog { entries, lost: 0, _non_exhaustive: () })
+            Ok(AuditLog { entries, lost: 0 })
         }
         asked => asked,
     }

@@ -67,7 +67,6 @@ pub(super) fn get() -> LogLevel {
         filter: filters.current().to_owned(),
         configured: filters.configured.clone(),
         remaining_seconds: filters.until.map(|until| until.duration_since(now()).as_secs_f64()),
-        _non_exhaustive: (),
     }
 }
 

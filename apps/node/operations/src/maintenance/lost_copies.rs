@@ -50,7 +50,7 @@ pub(crate) struct LostCopiesFeature {
     /// `None` until a peer has been asked.
     lost: watch::Receiver<Option<Lost>>,
     /// Whether a claim is too weak to make the node unready. It has no proof if anyone on the
-    /// internet can be a peer, and the node may have left under a release that didn't note it.
+    /// internet can be a peer, and the node may have left without a note.
     is_doubtful: bool,
 }
 

@@ -123,13 +123,11 @@ impl History {
             unit: chart.unit.clone(),
             page: chart.page.clone(),
             values: points().map(|point| point.values[index]).collect(),
-            _non_exhaustive: (),
         };
         MetricsHistory {
             interval_seconds: INTERVAL.as_secs(),
             times: points().map(|point| point.time).collect(),
             series: CHARTS.iter().enumerate().map(series).collect(),
-            _non_exhaustive: (),
         }
     }
 }

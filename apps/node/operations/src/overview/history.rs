@@ -23,14 +23,7 @@ pub(super) struct History {
 impl History {
     fn push(&mut self, time: u64, kind: Kind, peer: Option<PeerId>, says: String) {
         let number = self.events.front().map_or(1, |event| event.number + 1);
-        self.events.push_front(OverviewEvent {
-            number,
-            time,
-            kind,
-            peer,
-            says,
-            _non_exhaustive: (),
-        });
+        self.events.push_front(OverviewEvent { number, time, kind, peer, says });
         self.events.truncate(MAX_EVENTS);
     }
 
@@ -128,7 +121,6 @@ mod tests {
             says: "full".to_owned(),
             advice: None,
             since: 0,
-            _non_exhaustive: (),
         }];
         let mut history = History::default();
         history.note_problems(1, &mut problems, true);

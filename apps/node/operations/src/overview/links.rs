@@ -91,7 +91,6 @@ fn link(a: &End<'_>, b: &End<'_>) -> Option<OverviewLink> {
         path,
         round_trip_ms: round_trip.filter(|_| !is_mute && deaf.is_none()),
         deaf: deaf.map(|(end, _)| end.peer),
-        _non_exhaustive: (),
     })
 }
 

@@ -22,7 +22,7 @@ const MAX_NAMED: usize = 4;
 /// How long a live node may leave requests unanswered before that is a problem.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-pub(super) const UPGRADE: &str = "upgrade `aether` there, or ask that node's own API";
+pub(super) const ASK_THERE: &str = "look at that node with its own tools";
 
 /// A node, with what it has found.
 #[derive(Debug)]
@@ -87,7 +87,6 @@ fn shared(
         says: format!("{} {}", listed(&nodes), says[usize::from(nodes.len() > 1)]),
         advice: Some(advice.to_owned()),
         since: 0,
-        _non_exhaustive: (),
     })
 }
 
@@ -129,7 +128,6 @@ fn cut(deaf: &OverviewNode, all: &[Observed], links: &[OverviewLink]) -> Option<
              {name}; `aether peers` on {name} lists the addresses"
         )),
         since: 0,
-        _non_exhaustive: (),
     })
 }
 
@@ -159,8 +157,8 @@ fn hidden(viewer: PeerId, all: &[Observed], links: &[OverviewLink]) -> Vec<Overv
         "unsupported",
         all,
         |one| is(one, Answer::Unsupported),
-        ["runs an older release, or another program", "run older releases, or other programs"],
-        UPGRADE,
+        ["runs another program than `aether`", "run other programs than `aether`"],
+        ASK_THERE,
     );
     let notice = |problem| OverviewProblem {
         severity: Severity::Notice,
@@ -191,7 +189,6 @@ fn merged(all: &[Observed]) -> Vec<OverviewProblem> {
                 says: with_names(&says, &names),
                 advice: advice.map(|advice| with_names(&advice, &names)),
                 since: 0,
-                _non_exhaustive: (),
             });
             if finding.critical {
                 problem.severity = Severity::Critical;

@@ -47,7 +47,7 @@ impl Entry {
     fn update(&mut self, now: Time, member: &Member) -> Option<Kind> {
         let event = match self.started.replace(member.started) {
             Some(started) if started != member.started => Some(Kind::Restarted),
-            // The list was made before the farewell arrived.
+            // The list was made before the leave message arrived.
             Some(_) if self.state == State::Left => return None,
             _ => self.is_gone().then_some(Kind::Joined),
         };
@@ -82,7 +82,7 @@ impl Roll {
         Self { own, nodes, omitted: 0 }
     }
 
-    /// Notes a farewell. Returns whether that is news.
+    /// Notes a leave message. Returns whether that is news.
     pub(super) fn leave(&mut self, peer: PeerId) -> bool {
         let entry = self.nodes.get_mut(&peer);
         entry.is_some_and(|entry| std::mem::replace(&mut entry.state, State::Left) != State::Left)

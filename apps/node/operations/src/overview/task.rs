@@ -154,7 +154,7 @@ impl Task {
     async fn sync(&mut self, mut event: Option<MemberEvent>) -> Result<(), Closed> {
         let members = self.responder.node.members().await?;
         let time = Clock::wall_millis();
-        // Only its farewell tells a node that has left from one that has failed.
+        // Only its leave message tells a node that has left from one that has failed.
         while let Some(next) = event.take().or_else(|| self.events.next().now_or_never()?) {
             if let MemberEvent::Left(peer) = next
                 && self.roll.leave(peer)

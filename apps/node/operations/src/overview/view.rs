@@ -72,7 +72,6 @@ impl View<'_> {
             omitted: self.roll.omitted,
             links,
             events: history.events(&names),
-            _non_exhaustive: (),
         }
     }
 
@@ -91,7 +90,6 @@ impl View<'_> {
                 body: last.map(|(_, last)| last.body.clone()),
                 age_seconds: last.map(|(at, _)| self.now.since(*at).as_secs_f64()),
                 stale: self.is_stale(peer, slot),
-                _non_exhaustive: (),
             }
         };
         let names = self.roll.names().into_iter();
@@ -129,7 +127,7 @@ impl View<'_> {
             }
             Some(Miss::Unsupported) => (
                 Answer::Unsupported,
-                format!("it runs an older release, or another program: {}", problems::UPGRADE),
+                format!("it runs another program than `aether`: {}", problems::ASK_THERE),
             ),
         };
         (answer, Some(note))
@@ -176,7 +174,6 @@ impl View<'_> {
             memory_bytes: report.and_then(|report| report.memory_bytes),
             disk_free_bytes: report.and_then(|report| report.disk_free_bytes),
             leads: Vec::new(),
-            _non_exhaustive: (),
         };
         let is_valid = |slot: &&Slot| {
             state == State::Live && slot.age(self.now).is_some_and(|age| age <= FINDINGS_VALID)

@@ -44,7 +44,7 @@ pub(super) const COINS: u64 = 1_000_000;
 pub(super) const SUPERVISED: &str = "SUPERVISING_AETHER_TESTNET";
 
 const MANIFEST: &str = "testnet.json";
-/// Version 1 has no identity. A release that knows none must not rewrite a manifest without it.
+/// Version 1 has no identity.
 const VERSION: u32 = 2;
 /// The file that the nodes' keys follow from. It outlasts `reset`.
 const FOLDER_KEY: &str = "testnet.key";

@@ -23,7 +23,7 @@ use super::{
 const TAG: Tag = Tag::new("testnet", "The testnet that this node belongs to, and its faults.");
 
 /// How long a node leaves its response to get out, before it has itself stopped.
-const FAREWELL: Duration = Duration::from_millis(250);
+const REPLY_TIME: Duration = Duration::from_millis(250);
 
 type Api = server::Api<TestnetFeature>;
 
@@ -107,7 +107,7 @@ async fn inflict(
     let folder = api.folder.clone();
     // The supervisor carries out a request even if its client dies, so nobody joins this task.
     api.node().runtime().spawn_task(async move {
-        sleep(FAREWELL).await;
+        sleep(REPLY_TIME).await;
         let _ = control::exchange(&folder, &request).await;
     });
     Ok((StatusCode::ACCEPTED, before))

@@ -75,7 +75,7 @@ async fn list(
     let broken = |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the read task failed");
     let attachments = read.await.map_err(broken)??;
     let next = attachments.get(limit - 1).map(|last| last.name.clone());
-    Ok(Json(AttachmentPage { attachments, next, _non_exhaustive: () }))
+    Ok(Json(AttachmentPage { attachments, next }))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -221,7 +221,6 @@ fn describe(files: &Attachments, file: aether_crdt::Attachment) -> Result<Attach
         size: file.size,
         name: file.name,
         media_type: file.media_type,
-        _non_exhaustive: (),
     })
 }
 

@@ -376,7 +376,6 @@ async fn history(
     let with_user = |revision: Revision| AuthoredChange {
         user: by_change.remove(&revision.change),
         change: describe(revision),
-        _non_exhaustive: (),
     };
     Ok(Json(sort_causally(all).into_iter().map(with_user).collect()))
 }

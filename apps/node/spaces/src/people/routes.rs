@@ -74,7 +74,7 @@ async fn create(
         tracing::warn!(%error, "failed to keep this node's id as the person's id in apps");
     }
     let Json(person) = show(State(api)).await?;
-    let created = PersonCreated { person, words: words.to_string(), _non_exhaustive: () };
+    let created = PersonCreated { person, words: words.to_string() };
     Ok((StatusCode::CREATED, Json(created)))
 }
 
@@ -95,7 +95,7 @@ async fn link(
     let kind = if keeper { NodeKind::Keeper } else { NodeKind::Device };
     let code = api.people.link(&words::required(&headers)?, kind).await.map_err(people_problem)?;
     let expires_in_seconds = People::LINK_LIFETIME.as_secs();
-    Ok((StatusCode::CREATED, Json(LinkCode { code, expires_in_seconds, _non_exhaustive: () })))
+    Ok((StatusCode::CREATED, Json(LinkCode { code, expires_in_seconds })))
 }
 
 /// Makes this node a device of the person who made a code. Responds once their spaces have arrived,
@@ -247,23 +247,15 @@ async fn describe(api: &Api, mut person: aether_crdt::Person) -> Person {
             is_this_node,
             is_online: addresses.is_some(),
             addresses: addresses.into_iter().flatten().filter_map(with_id).collect(),
-            _non_exhaustive: (),
         }
     });
     let spaces = person.spaces.into_iter().map(|space| PersonSpace {
         id: space.id.to_string(),
         name: space.name,
         is_owned: space.is_owned,
-        _non_exhaustive: (),
     });
     let nodes = nodes.collect();
-    Person {
-        id: person.id,
-        name: person.name,
-        nodes,
-        spaces: spaces.collect(),
-        _non_exhaustive: (),
-    }
+    Person { id: person.id, name: person.name, nodes, spaces: spaces.collect() }
 }
 
 fn reports(
@@ -276,7 +268,6 @@ fn reports(
         name: report.name,
         problem: report.problem,
         admitted: report.admitted.into_iter().map(participant).collect(),
-        _non_exhaustive: (),
     });
     Ok(Json(all.collect()))
 }

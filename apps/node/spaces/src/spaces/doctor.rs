@@ -116,7 +116,6 @@ mod tests {
             peer: None,
             message: "clocks differ".to_owned(),
             is_warning,
-            _non_exhaustive: (),
         };
         of_problems(spaces.iter().map(|name| ((*name).to_owned(), found.clone())).collect())
     }

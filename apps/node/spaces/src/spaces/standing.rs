@@ -20,7 +20,6 @@ pub(super) fn describe(space: &Space, standing: Standing) -> SpaceStanding {
         peer: problem.peer,
         message: problem.message,
         is_warning: problem.kind.is_warning(),
-        _non_exhaustive: (),
     });
     let of_files = space.attachments().warnings().into_iter().map(|text| ("attachments", text));
     let of_people = space.people_warnings().into_iter().map(|text| ("people", text));
@@ -29,7 +28,6 @@ pub(super) fn describe(space: &Space, standing: Standing) -> SpaceStanding {
         peer: None,
         message,
         is_warning: true,
-        _non_exhaustive: (),
     });
     SpaceStanding {
         role: if is_keeper {
@@ -38,6 +36,5 @@ pub(super) fn describe(space: &Space, standing: Standing) -> SpaceStanding {
             standing.role.as_ref().map(Role::to_string)
         },
         problems: of_entries.chain(others).collect(),
-        _non_exhaustive: (),
     }
 }

@@ -6,7 +6,6 @@ use std::{
 };
 
 use aether_jobs::pipelines::{self, EventFormat, Period, SUBJECT_FIELD, Window};
-use aether_node_api::pipelines::{Pipeline, PipelineCounts, PipelineMessage};
 use aether_node_frame::terminal::{
     Common, Connected, Output,
     exit::Usage,
@@ -14,6 +13,7 @@ use aether_node_frame::terminal::{
     until_stopped, watch_for,
 };
 use anyhow::{Context as _, ensure};
+use axum::http::Method;
 use data_encoding::BASE64;
 use futures::StreamExt as _;
 use indicatif::HumanBytes;
@@ -22,6 +22,7 @@ use serde::de::IgnoredAny;
 use super::{
     cli::{self, Create, OutFormat, PipelineCommand, Tail, period_like},
     csv::Rows,
+    types::{NewPipeline, Pipeline, PipelineCounts, PipelineDraft, PipelineMessage},
 };
 
 /// How often `tail` checks that the pipeline runs.
@@ -38,11 +39,12 @@ async fn run(format: Output, node: &Connected, command: PipelineCommand) -> anyh
     match command {
         PipelineCommand::Create(args) => create(format, node, *args).await,
         PipelineCommand::List => {
-            let all = node.explain(client.pipelines().await)?;
+            let request = client.request(Method::GET, &["pipelines"], &[])?;
+            let all: Vec<Pipeline> = node.explain(client.fetch(request).await)?;
             Ok(if format == Output::Json { output::json(&all) } else { print_list(&all) }?)
         }
         PipelineCommand::Status { name } => {
-            let one = node.explain(client.pipeline(&name).await)?;
+            let one = status(node, &name).await?;
             Ok(if format == Output::Json { output::json(&one) } else { print_status(&one) }?)
         }
         PipelineCommand::Tail(args) => {
@@ -52,15 +54,29 @@ async fn run(format: Output, node: &Connected, command: PipelineCommand) -> anyh
                 () = warn_of_trouble(node, &args.name) => Ok(()),
             }
         }
-        PipelineCommand::Delete { name } => node.explain(client.delete_pipeline(&name).await),
+        PipelineCommand::Delete { name } => {
+            let request = client.request(Method::DELETE, &["pipelines", &name], &[])?;
+            node.explain(client.done(request).await)
+        }
     }
 }
 
+async fn status(node: &Connected, name: &str) -> anyhow::Result<Pipeline> {
+    let request = node.client.request(Method::GET, &["pipelines", name], &[])?;
+    node.explain(node.client.fetch(request).await)
+}
+
+/// Signs a pipeline in this process, and creates it. Repeating this has no further effect.
 async fn create(format: Output, node: &Connected, args: Create) -> anyhow::Result<()> {
     let key = args.key.load()?;
     let pipeline = args.into_pipeline()?;
     pipeline.check().map_err(|error| Usage(error.to_string()))?;
-    let created = node.explain(node.client.create_pipeline(&pipeline, &key).await)?;
+    let client = &node.client;
+    let draft: PipelineDraft =
+        node.explain(client.fetch(client.post("/v1/drafts/pipelines")).await)?;
+    let signed = BASE64.encode(&pipeline.sign(draft.id.parse()?, &key).to_bytes());
+    let request = client.post("/v1/pipelines").json(&NewPipeline { signed });
+    let created: Pipeline = node.explain(client.fetch(request).await)?;
     notes(&pipeline).iter().for_each(|note| output::note(&format!("note: {note}")));
     if format == Output::Json {
         return Ok(output::json(&created)?);
@@ -125,9 +141,12 @@ async fn tail(format: Output, node: &Connected, args: &Tail) -> anyhow::Result<(
     let columns = if args.rejected { &["reason", "detail", "sequence", "event"][..] } else { &[] };
     let mut rows = Rows::new(columns, io::stdout().is_terminal());
     let name = &args.name;
-    let kind = if args.rejected { pipelines::Output::Rejected } else { pipelines::Output::Results };
+    let kind = if args.rejected { "rejected" } else { "results" };
     let mut after = args.after.or(args.all.then_some(0));
-    let mut messages = node.explain(node.client.follow_pipeline(name, kind, after).await)?;
+    let start = after.map_or(-1, i128::from);
+    let request =
+        node.client.request(Method::GET, &["pipelines", name, kind], &[("after", &start)])?;
+    let mut messages = node.explain(node.client.events::<PipelineMessage>(request).await)?;
     for _ in 0..args.count.unwrap_or(u64::MAX) {
         let ended = || format!("{name} was deleted, or the node is stopping or overloaded");
         let next = messages.next().await.with_context(ended).and_then(|next| node.explain(next));
@@ -155,7 +174,7 @@ async fn warn_of_trouble(node: &Connected, name: &str) {
     let mut known = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let Ok(pipeline) = node.client.pipeline(name).await else { continue };
+        let Ok(pipeline) = status(node, name).await else { continue };
         let has_warning = pipeline.parts.iter().any(|part| part.warning.is_some());
         let state = Some((pipeline.state.clone(), has_warning));
         if state != known {

@@ -5,10 +5,7 @@ use aether_jobs::{
     pipelines::{Output, SignedPipeline},
 };
 use aether_mesh::{access::Role, memory::Reservation};
-use aether_node_api::{
-    pipelines::{NewPipeline, Pipeline, PipelineDraft, PipelineMessage},
-    problem::Problem,
-};
+use aether_node_api::problem::Problem;
 use aether_node_frame::server::{Input, Routes, Tag, When, params::last_event_id};
 use aether_queue::streams::Start;
 use axum::{
@@ -22,7 +19,10 @@ use futures::{StreamExt as _, stream};
 use serde::Deserialize;
 use utoipa_axum::routes;
 
-use super::Api;
+use super::{
+    Api,
+    types::{NewPipeline, Pipeline, PipelineDraft, PipelineMessage},
+};
 use crate::queues::routes::consistency::{Consistency, Read};
 
 const TAG: Tag = Tag {
@@ -74,7 +74,7 @@ async fn status(
 #[utoipa::path(post, path = "/v1/drafts/pipelines", operation_id = "preparePipeline",
     responses((status = 200, body = PipelineDraft)))]
 async fn prepare(State(api): State<Api>) -> Json<PipelineDraft> {
-    Json(PipelineDraft { id: api.pipelines.prepare().await.to_string(), _non_exhaustive: () })
+    Json(PipelineDraft { id: api.pipelines.prepare().await.to_string() })
 }
 
 /// Creates a pipeline, unless the same key has already created it with the same settings.

@@ -137,9 +137,9 @@ async fn replace(
 }
 
 /// Warns if other nodes are in an unrelated cluster of the same name.
-pub(crate) async fn warn_of_namesakes(node: &Connected, cluster: Cluster<'_>) {
+pub(crate) async fn warn_of_name_conflicts(node: &Connected, cluster: Cluster<'_>) {
     let Cluster { kind, name } = cluster;
-    let others = node.client.namesakes(cluster).await.unwrap_or_default();
+    let others = node.client.name_conflicts(cluster).await.unwrap_or_default();
     if let Some(other) = others.first() {
         output::note(&format!(
             "warning: {other} is in another {kind} named {name}, which shares nothing with this \
@@ -218,7 +218,7 @@ pub(crate) async fn invite(
             kind.command
         ));
     }
-    warn_of_namesakes(node, cluster).await;
+    warn_of_name_conflicts(node, cluster).await;
     Ok(())
 }
 

@@ -20,7 +20,7 @@ use aether_node_api::{
 };
 use aether_node_frame::replication::departures;
 use aether_node_frame::{
-    replication::{Replicated, Subject, namesakes},
+    replication::{Replicated, Subject, name_conflicts},
     typed,
 };
 use aether_task::Spawn as _;
@@ -341,7 +341,7 @@ impl<A: RaftApp> Registry<A> {
     pub(super) async fn wait_for_predecessor(&self, name: &str) {
         let cluster = Cluster { kind: A::KIND, name };
         let stopped = async {
-            while namesakes(self.node(), cluster).await.is_ok_and(|nodes| !nodes.is_empty()) {
+            while name_conflicts(self.node(), cluster).await.is_ok_and(|nodes| !nodes.is_empty()) {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };

@@ -11,7 +11,7 @@ async fn fees_go_to_the_recipient_or_else_can_be_collected_by_the_validator() {
     let [_, club] = ["main", "club"].map(|name| done(&node, &["keys", "new", name]));
     let init = ["--validators", "1", "--fund", "main=100", "--fee", "3"];
     done(&node, &[&["init", "named", "--fees-to", "club"], &init[..]].concat());
-    done(&node, &[&["init", "earned", "--edition", "1"], &init[..]].concat());
+    done(&node, &[&["init", "earned"], &init[..]].concat());
     for ledger in ["named", "earned", "named", "earned"] {
         done(&node, &["send", ledger, "main", "1"]);
     }

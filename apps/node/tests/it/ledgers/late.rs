@@ -6,7 +6,7 @@ use std::time::Duration;
 use aether_core::SecretKey;
 use aether_ledger::{Signers, Transaction, tokens::Call};
 
-use super::{done, run};
+use super::{done, init_lenient, run};
 use crate::support::{Node, aether, failure, output, stderr, stdout, until};
 
 /// Starts a node that keeps all blocks, or one that prunes them.
@@ -88,8 +88,7 @@ async fn in_the_first_edition_a_month_is_refused_if_its_blocks_are_lost() {
     let key = SecretKey::from_bytes([1; 32]);
     let account = Signers::one(key.public()).address().to_string();
     let fund = format!("{account}=1000");
-    let ticket =
-        done(&founder, &["init", "coins", "--validators", "1", "--lenient", "--fund", &fund]);
+    let ticket = init_lenient(&founder, "coins", &["--validators", "1", "--fund", &fund]).await;
     done(&founder, &["balance", "coins", &account]);
     age(&founder, &key).await;
     until("pruning", || async { begins_after(&founder).await > Some(20) }).await;
@@ -112,10 +111,10 @@ async fn a_redeemed_stake_is_stated_even_if_the_block_that_staked_it_is_lost() {
     let [_, early, recent] =
         ["main", "early", "recent"].map(|name| done(&founder, &["keys", "new", name]));
     let init = format!(
-        "init coins --lenient --staked-by main --least-stake 10 --term 0s --fund {fund} \
+        "--staked-by main --least-stake 10 --term 0s --fund {fund} \
          --fund main=10000 --fund early=100 --fund recent=100"
     );
-    let ticket = done(&founder, &init.split(' ').collect::<Vec<_>>());
+    let ticket = init_lenient(&founder, "coins", &init.split(' ').collect::<Vec<_>>()).await;
     done(&founder, &["stake", "coins", "10000"]);
     let validator = late.client.status().await.unwrap().peer.to_string();
     let call = |owner, words: &[&str]| {

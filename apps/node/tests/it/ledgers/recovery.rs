@@ -8,10 +8,8 @@ async fn a_follower_recovers_a_staked_ledger_and_the_stakes_do_not_undo_it() {
     let (mut one, two) = Node::pair("recovered stakes").await;
     let owner = done(&two, &["keys", "new"]);
     let fund = format!("{owner}=100");
-    let old = done(
-        &one,
-        &["init", "coins", "--fund", &fund, "--staked-by", &owner, "--term", "0s", "--lenient"],
-    );
+    let flags = ["--fund", &fund, "--staked-by", &owner, "--term", "0s"];
+    let old = super::init_lenient(&one, "coins", &flags).await;
     let lost = one.client.status().await.unwrap().peer.to_string();
     done(&two, &["join", &old]);
     done(&two, &["stake", "coins", "40", "--node", &lost, "--deadline", "60s"]);

@@ -8,7 +8,7 @@ use aether_ledger::{Signers, Transaction, tokens::Call};
 use aether_node_api::ledgers::LedgerStanding;
 use serde_json::Value;
 
-use super::{done, run};
+use super::{done, init_lenient, run};
 use crate::support::{Node, failure, until};
 
 fn lines(text: &str) -> Vec<Value> {
@@ -22,11 +22,11 @@ async fn the_books_show_the_fee_of_a_refused_call() {
     let signers = Signers::one(key.public());
     let payer = signers.address().to_string();
     let terms = ["--validators", "1", "--fee", "1", "--fund", &format!("{payer}=100")];
-    for (init, is_strict) in [(&["init", "new"][..], true), (&["init", "old", "--lenient"], false)]
-    {
-        done(&node, &[init, &terms].concat());
-        assert_eq!(done(&node, &["balance", init[1], &payer]), "100");
-        assert_eq!(node.client.ledger_rules(init[1]).await.unwrap().strict, is_strict);
+    done(&node, &[&["init", "new"][..], &terms].concat());
+    init_lenient(&node, "old", &terms).await;
+    for (name, is_strict) in [("new", true), ("old", false)] {
+        assert_eq!(done(&node, &["balance", name, &payer]), "100");
+        assert_eq!(node.client.ledger_rules(name).await.unwrap().strict, is_strict);
     }
     assert!(failure(&run(&node, &["vote", "old", "--rules", "99"]), 1).contains("lacks version"));
     assert!(done(&node, &["vote", "old", "--rules", "3"]).contains("in force"));

@@ -12,7 +12,7 @@ use aether_node_web::apps::{
 fn grants(write: bool) -> Vec<AppGrant> {
     let grant = |text: &str| {
         let Target { kind, name } = text.parse().unwrap();
-        AppGrant { kind, id: name.clone(), name, write, _non_exhaustive: () }
+        AppGrant { kind, id: name.clone(), name, write }
     };
     ["space:x", "topic:x", "service:x", "ledger:x", "chain:x", "pipeline:x", "blobs"]
         .map(grant)

@@ -163,7 +163,6 @@ async fn set_door(client: &Client, args: &DoorArgs) -> anyhow::Result<App> {
         quota: args.quota.unwrap_or(usual.quota),
         rate: args.rate.unwrap_or(usual.rate),
         max_visitors: args.max_visitors.unwrap_or(usual.max_visitors),
-        _non_exhaustive: (),
     };
     let app = client.open_app_door(&args.of.app, &door).await?;
     match &app.visitors_url {

@@ -58,7 +58,7 @@ impl Record {
         let public = self.public_grants(false).into_iter();
         let public = public.filter(|grant| grant.kind != AppResource::Origin);
         let public = public.map(|grant| Target::of(&grant).to_string()).collect();
-        Some(AppDoor { public, sign_up, quota, rate, max_visitors, _non_exhaustive: () })
+        Some(AppDoor { public, sign_up, quota, rate, max_visitors })
     }
 
     /// Returns the grants of an anonymous visitor, or of one who has signed up and so may write.

@@ -5,7 +5,7 @@
 //! a tunnel back and speaks HTTP/1.1 in it. The home node checks the invite.
 //!
 //! A connection between nodes has only 100 streams, so all tunnels share one: each is a `CONNECT`
-//! of HTTP/2. With a node of an earlier release, a tunnel is a stream of its own.
+//! of HTTP/2.
 //!
 //! Each of the two names the other in its settings, so they may be in different private meshes.
 //!
@@ -24,7 +24,6 @@ pub(super) use self::{
 
 /// The names of the streams to the edge, and from it.
 const REGISTER: &str = "app-edge/1";
-const VISIT: &str = "app-visit/1";
 const TUNNELS: &str = "app-visit/2";
 
 const MAX_PATTERN: usize = 512;

@@ -243,13 +243,7 @@ impl Record {
         let own = self.spaces.iter().filter_map(|(id, space)| {
             let write = of_spaces?.write & space.right_of(user)?;
             let name = id.clone();
-            Some(AppGrant {
-                kind: AppResource::Space,
-                name,
-                id: id.clone(),
-                write,
-                _non_exhaustive: (),
-            })
+            Some(AppGrant { kind: AppResource::Space, name, id: id.clone(), write })
         });
         self.grants.iter().cloned().map(limit).chain(own).collect()
     }

@@ -71,7 +71,7 @@ fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
     let visitor_requests = of_visitors.map(ToString::to_string).collect();
     let request = |(target, write): (Target, bool)| {
         let is_offered = app.offers.contains_key(&target);
-        AppRequest { kind: target.kind, name: target.name, write, is_offered, _non_exhaustive: () }
+        AppRequest { kind: target.kind, name: target.name, write, is_offered }
     };
     let invited = app.invites.iter().filter(|(_, invite)| invite.is_valid());
     App {
@@ -91,7 +91,6 @@ fn describe(api: &Api, name: &str, app: &Record, headers: &HeaderMap) -> App {
         door: app.describe_door(),
         author_only: app.author_only.iter().cloned().collect(),
         group_links: app.valid_group_links().map(|(name, _)| name.clone()).collect(),
-        _non_exhaustive: (),
     }
 }
 
@@ -190,7 +189,7 @@ fn stop_following(series: &mut Option<Series>) -> Result<(), Problem> {
         (status = 409, description = "This node has no link for the app.", body = Problem),
     ))]
 async fn link(State(api): State<Api>, Path(name): Path<String>) -> Result<Json<AppLink>, Problem> {
-    Ok(Json(AppLink { link: api.link(&name)?, _non_exhaustive: () }))
+    Ok(Json(AppLink { link: api.link(&name)? }))
 }
 
 /// Keeps an app at its current release, until its link is opened again.
@@ -225,7 +224,7 @@ async fn publish(
     Query(Publishing { drop_previous }): Query<Publishing>,
 ) -> Result<Json<AppTicket>, Problem> {
     let ticket = api.publish(&name, drop_previous).await?;
-    Ok(Json(AppTicket { ticket, name: None, _non_exhaustive: () }))
+    Ok(Json(AppTicket { ticket, name: None }))
 }
 
 /// Stops serving an app, and ends its grants and invites. Its files and uploads may be evicted from

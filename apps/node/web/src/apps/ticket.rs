@@ -34,7 +34,7 @@ pub struct Ticket {
     /// What the publisher has granted the app, by `KIND:NAME`.
     #[n(5)]
     pub offers: BTreeMap<String, Offer>,
-    /// Its place among the app's releases. An older node's ticket has none.
+    /// Its place among the app's releases. A stored ticket may have none.
     #[n(6)]
     pub number: Option<u64>,
     /// The [id](super::link::Series::id) of the link that leads to it.

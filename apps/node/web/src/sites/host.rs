@@ -166,7 +166,7 @@ fn dns(edge: &EdgeSettings) -> Option<DnsOptions> {
     Some(dns)
 }
 
-/// Restates an error with the program's flags and settings.
+/// Rewrites an error with the program's flags and settings.
 fn explain(error: HostError) -> anyhow::Error {
     match error {
         HostError::Bind { port, address, source, .. } => {

@@ -1,4 +1,4 @@
-//! The origin of restated values.
+//! The origin of rewritten values.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const MARK: u8 = 0x80;
 /// Maximum number of feeds in an origin.
 const MAX_FEEDS: usize = 64;
 
-/// The entries that held a restated entry's values before. It is the entry's first operation:
+/// The entries that held a rewritten entry's values before. It is the entry's first operation:
 ///
 /// | bytes | field |
 /// |---|---|
@@ -32,7 +32,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Returns the origin for restating values of an entry, which may have an `earlier` one.
+    /// Returns the origin for rewriting values of an entry, which may have an `earlier` one.
     pub(crate) fn after(earlier: Option<Self>, entry: &EntryId, time: Hybrid) -> Self {
         let mut origin = earlier.unwrap_or(Self { time, held: BTreeMap::new() });
         if origin.held.len() < MAX_FEEDS {
@@ -47,7 +47,7 @@ impl Origin {
         Self::decode(bytes).filter(|_| collection.kind() != Kind::Document)
     }
 
-    /// Whether an operation of `entry` would have removed the value, had it not been restated.
+    /// Whether an operation of `entry` would have removed the value, had it not been rewritten.
     pub(crate) fn is_removed_by(&self, entry: &EntryId, op: &Op) -> bool {
         let first = |feed: &FeedId| self.held.get(feed).copied();
         first(&entry.feed).is_some_and(|first| first < entry.number)

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{EntryStore, documents, layout, pages, restated, restore, tip};
+use super::{EntryStore, documents, layout, pages, restore, rewritten, tip};
 use crate::log::proto::{
     compact::{DeadKeyIndex, Origin, is_linear},
     directory,
@@ -344,7 +344,7 @@ impl<R: Rows> EntryStore<R> {
         let (position, _) = layout::read_header(&value);
         self.drop_changes(entry, position)?;
         if Origin::of(entry).is_some() {
-            self.rows.delete(&restated::origin_row(position))?;
+            self.rows.delete(&rewritten::origin_row(position))?;
         }
         documents::of(entry).try_for_each(|document| self.make_stale(document))?;
         self.drop_private(local, entry, position)?;

@@ -266,7 +266,7 @@ impl<R: Rows> EntryStore<R> {
         self.locked.remove(&mut self.rows, local, at)?;
         if let Some(opened) = entry.opened() {
             self.put_plaintext(opened, at)?;
-            self.restated_mut().note_origin(&entry, at)?;
+            self.rewritten_mut().note_origin(&entry, at)?;
             self.apply_late(local, &entry, at)?;
         }
         Ok(entry.payload().as_bytes().len())
@@ -290,7 +290,7 @@ impl<R: Rows> EntryStore<R> {
             self.spares_mut().keep(entry, &mut Default::default())?;
             return self.traces_mut().trace(entry);
         }
-        self.restated_mut().check_again(at)?;
+        self.rewritten_mut().check_again(at)?;
         self.traces_mut().note_overwrites(entry)?;
         self.put_changes(local, entry, at)?;
         documents::of(entry).try_for_each(|document| self.make_stale(document))

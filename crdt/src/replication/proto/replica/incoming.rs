@@ -108,7 +108,7 @@ impl<B: Base> Replica<B> {
 
     fn on_equal(&mut self, now: Time, peer: PublicKey) -> Result<(), B::Error> {
         self.on_caught_up(now);
-        let spares = self.repairs.carrying.spares(&mut self.log, self.synced.position())?;
+        let spares = self.repairs.preserving.spares(&mut self.log, self.synced.position())?;
         let Some((session, mut cx)) = self.session(now, &peer) else { return Ok(()) };
         session.queue_spares(&mut cx, spares)
     }
@@ -121,7 +121,7 @@ impl<B: Base> Replica<B> {
         if self.log.store().is_dropping() && theirs.are_covered(&self.log, &self.synced)? {
             self.on_caught_up(now);
         }
-        let spares = self.repairs.carrying.spares(&mut self.log, self.synced.position())?;
+        let spares = self.repairs.preserving.spares(&mut self.log, self.synced.position())?;
         self.pass_on_changes(now);
         let Some((session, mut cx)) = self.session(now, &peer) else { return Ok(()) };
         session.compare(&mut cx, theirs, spares)
@@ -138,7 +138,7 @@ impl<B: Base> Replica<B> {
         let Some(session) = self.sessions.get_mut(&from) else { return Ok(()) };
         session.on_entry(now, n, header.len().saturating_add(payload.len()))?;
         if self.log.may_read(&from) {
-            self.repairs.carrying.hold_if_revoked(now, &mut self.log, header, &payload);
+            self.repairs.preserving.hold_if_revoked(now, &mut self.log, header, &payload);
         }
         if self
             .branch_limiter
@@ -228,7 +228,7 @@ impl<B: Base> Replica<B> {
         match record {
             Record::Entry { header, payload } if header.is_empty() => self.on_page(now, payload),
             Record::Entry { header, payload } => {
-                self.repairs.carrying.hold_if_revoked(now, &mut self.log, &header, &payload);
+                self.repairs.preserving.hold_if_revoked(now, &mut self.log, &header, &payload);
                 let may_be_revoked = !self.log.access().is_empty();
                 let spare = if may_be_revoked { payload.clone() } else { Vec::new() };
                 Ok(match self.offer(now, &header, payload)? {

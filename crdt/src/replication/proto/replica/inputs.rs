@@ -77,11 +77,12 @@ impl<B: Base> Replica<B> {
         self.log.activate_keys()?;
         let clock = self.clock;
         let keeps_own_feeds = !self.is_in_first_sync();
-        let (mut writer, Repairs { carrying, withdrawals, .. }, _) = self.writer_with_repairs(now);
-        let has_spares = carrying.carry(&mut writer, withdrawals, &clock, keeps_own_feeds)?;
+        let (mut writer, Repairs { preserving, withdrawals, .. }, _) =
+            self.writer_with_repairs(now);
+        let has_spares = preserving.repair(&mut writer, withdrawals, &clock, keeps_own_feeds)?;
         // A repair may have signed a removal or a keep.
         self.keep_accepted(now)?;
-        self.tend_trash(now)?;
+        self.maintain_trash(now)?;
         self.pass_on_changes(now);
         if has_spares {
             self.announce(now);
@@ -126,7 +127,7 @@ impl<B: Base> Replica<B> {
     }
 
     fn on_timeout(&mut self, now: Time) -> Result<(), B::Error> {
-        self.log.tend(now)?;
+        self.log.maintain(now)?;
         let (mut writer, repairs, _) = self.writer_with_repairs(now);
         writer.share_keys()?;
         repairs.withdrawals.withdraw_some(&mut writer)?;
@@ -211,12 +212,12 @@ impl<B: Base> Protocol for Replica<B> {
         if self.failed {
             return None;
         }
-        let Repairs { carrying, rescues, withdrawals } = &self.repairs;
+        let Repairs { preserving, rescues, withdrawals } = &self.repairs;
         let all = [
             self.log.due(),
             self.sessions.due(),
             self.encryption.due(),
-            carrying.due(&self.log, &self.signers, &self.clock),
+            preserving.due(&self.log, &self.signers, &self.clock),
             rescues.due(&self.log),
             withdrawals.due(&self.log),
         ];

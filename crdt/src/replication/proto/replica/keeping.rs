@@ -125,7 +125,7 @@ impl<B: Base> Replica<B> {
     }
 
     /// Does what an input has made due for keeps and the trash.
-    pub(super) fn tend_trash(&mut self, now: Time) -> Result<(), B::Error> {
+    pub(super) fn maintain_trash(&mut self, now: Time) -> Result<(), B::Error> {
         let wall = self.clock.at(now);
         if self.keeping.next_review <= now && self.clock.last_reading().is_some() {
             self.keeping.next_review = now + REVIEW_INTERVAL;

@@ -1,7 +1,7 @@
 //! Keeping a restored owner from compacting before it has synced.
 //!
-//! A restated value yields to a removal only while that removal is stored. Two compactions that
-//! don't know of each other can thus bring a key back: one restates its value, and the other
+//! A rewritten value yields to a removal only while that removal is stored. Two compactions that
+//! don't know of each other can thus bring a key back: one rewrites its value, and the other
 //! discards its removal. An owner's node that runs on an old copy may have forgotten a compaction.
 //!
 //! So it is in doubt until it has caught up with a peer. Since it may have no peers, the doubt

@@ -74,7 +74,7 @@ impl Sessions {
     pub(super) fn after_input<B: Base>(&mut self, cx: &mut Context<'_, B>) {
         let labels = cx.log.store().checkpoints().labels();
         self.iter_mut().for_each(|session| session.review_checkpoints(cx, &labels));
-        self.sources.tend(&mut self.by_peer, cx);
+        self.sources.maintain(&mut self.by_peer, cx);
         self.iter_mut().for_each(|session| session.announce(cx));
     }
 

@@ -56,7 +56,7 @@ impl Sources {
     }
 
     /// Asks the next peer, if there is one and the last is done or takes too long.
-    pub(super) fn tend<B: Base>(&mut self, sessions: &mut Sessions, cx: &mut Context<'_, B>) {
+    pub(super) fn maintain<B: Base>(&mut self, sessions: &mut Sessions, cx: &mut Context<'_, B>) {
         self.due = None;
         if self.make_way(sessions, cx) {
             self.ask_next(sessions, cx);

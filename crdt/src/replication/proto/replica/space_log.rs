@@ -189,13 +189,13 @@ impl<B: Base> SpaceLog<B> {
         self.store.keyring_mut().may_share(key, &self.access)
     }
 
-    /// Returns when [`tend`](Self::tend) has work.
+    /// Returns when [`maintain`](Self::maintain) has work.
     pub(super) fn due(&self) -> Option<Time> {
         self.upkeep.due(&self.store).into_iter().chain(self.patience_ends()).min()
     }
 
     /// Opens locked entries, drops discarded payloads and rebuilds collections, a step at a time.
-    pub(super) fn tend(&mut self, now: Time) -> Result<(), B::Error> {
+    pub(super) fn maintain(&mut self, now: Time) -> Result<(), B::Error> {
         self.upkeep.run(now, &mut self.store, &mut self.news)
     }
 

@@ -21,7 +21,7 @@ use crate::{
 
 impl<B: Base> Replica<B> {
     /// Returns the entry store, including unsynced changes.
-    pub const fn book(&self) -> &EntryStore<Overlay<B>> {
+    pub const fn store(&self) -> &EntryStore<Overlay<B>> {
         self.log.store()
     }
 

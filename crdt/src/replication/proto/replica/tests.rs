@@ -21,7 +21,7 @@ mod messages;
 mod pair;
 mod progress;
 mod readers;
-mod restating;
+mod rewriting;
 mod writing;
 
 use std::{
@@ -175,11 +175,11 @@ impl Node {
     }
 
     fn last(&self) -> Position {
-        self.replica.book().last()
+        self.replica.store().last()
     }
 
     fn holds(&self, entry: &Entry) -> bool {
-        let Ok(position) = self.replica.book().position(&entry.header().id());
+        let Ok(position) = self.replica.store().position(&entry.header().id());
         position.is_some()
     }
 

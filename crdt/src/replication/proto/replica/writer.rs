@@ -265,11 +265,11 @@ impl<B: Base> Writer<'_, B> {
         draft: Draft,
     ) -> Result<EntryId, Abort<B::Error>> {
         let entry = self.sign(feed, authority, self.wall, draft)?;
-        let checked = self.store_mut().restated_mut().checked();
+        let checked = self.store_mut().rewritten_mut().checked();
         self.ingest(&entry, authority)?;
         // An access change may bring other entries back.
         if entry.header().access().is_none() {
-            self.store_mut().restated_mut().note_signed(checked)?;
+            self.store_mut().rewritten_mut().note_signed(checked)?;
         }
         self.signers.on_signed(entry.header());
         Ok(entry.header().id())

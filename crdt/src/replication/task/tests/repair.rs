@@ -9,7 +9,7 @@ use crate::log::proto::map;
 
 impl Side {
     fn state(&self) -> aether_core::Hash {
-        let entries = self.driver.spaces[&genesis().space_id()].replica.book();
+        let entries = self.driver.spaces[&genesis().space_id()].replica.store();
         map::state_hash(entries.rows(), entries.catalog()).unwrap()
     }
 }

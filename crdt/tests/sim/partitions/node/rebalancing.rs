@@ -27,7 +27,7 @@ impl Node {
             return;
         }
         self.loaded.clone_from(control.replica.base_mut());
-        let catalog = control.replica.book().catalog();
+        let catalog = control.replica.store().catalog();
         let Ok(read) = Placement::read(self.genesis.space_id(), &self.loaded, catalog);
         if let Some(placement) = read.filter(|placement| Some(placement) != self.placement()) {
             self.rebalancer.handle(now, rebalancer::Input::View(Box::new(placement)));

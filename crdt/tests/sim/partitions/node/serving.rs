@@ -127,7 +127,7 @@ impl Node {
         let rows: Rows = host.replica.base_mut().clone();
         let context = host.replica.held().collect();
         let Ok(elements) =
-            aether_crdt::proto::map::get(&items(), key, &rows, host.replica.book().catalog());
+            aether_crdt::proto::map::get(&items(), key, &rows, host.replica.store().catalog());
         Some((context, elements))
     }
 

@@ -94,7 +94,7 @@ impl Fleet {
         let owner = &mut self.nodes[0];
         if owner.needs_survey() {
             owner.begin_survey();
-            let Ok(selection) = select(owner.book(), Some(Wall::at((Time::ZERO, WALL), self.now)));
+            let Ok(selection) = select(owner.store(), Some(Wall::at((Time::ZERO, WALL), self.now)));
             owner.note_selection(self.now, &selection);
             if owner.should_sign(&selection) {
                 owner.checkpoint(self.now, 0, selection);
@@ -142,7 +142,7 @@ fn removals_during_a_survey_count_towards_the_next() {
         fleet.handle(0, Input::Edit { token: 0, edits });
     }
     fleet.nodes[0].begin_survey();
-    let Ok(selection) = select(fleet.nodes[0].book(), None);
+    let Ok(selection) = select(fleet.nodes[0].store(), None);
     let edits = (0..40).map(|key| edit(key, Action::Remove)).collect();
     fleet.handle(0, Input::Edit { token: 0, edits });
     fleet.nodes[0].note_selection(fleet.now, &selection);

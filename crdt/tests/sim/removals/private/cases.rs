@@ -56,7 +56,7 @@ fn offer(device: &mut Device, entries: &[Entry]) {
 
 fn last_key(device: &Device) -> ContentKey {
     let id = device.entries().iter().rev().find_map(Entry::key_id);
-    device.replica.book().keys(None).map(Result::unwrap).find(|key| Some(key.id()) == id).unwrap()
+    device.replica.store().keys(None).map(Result::unwrap).find(|key| Some(key.id()) == id).unwrap()
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn keys_change_when_a_member_becomes_a_keeper() {
     network.change(OWNER, FRIEND, Change::Remove);
     assert!(network.devices[OWNER].grant_keeper(FRIEND));
     assert_shut_out(&mut network, FRIEND);
-    assert_eq!(network.devices[FRIEND].replica.book().locked(), 1);
+    assert_eq!(network.devices[FRIEND].replica.store().locked(), 1);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_replayed_record_doesnt_make_a_lagging_member_pass_the_key_on() {
         forge(&mut network.devices[FRIEND], *entry.payload().groups()[0].collection(), ops);
     }
     network.meet(FRIEND, PHONE);
-    assert_eq!(network.devices[PHONE].replica.book().keys(None).count(), 1);
+    assert_eq!(network.devices[PHONE].replica.store().keys(None).count(), 1);
     assert!(!opens(&network, FRIEND, 1));
     network.meet(OWNER, PHONE);
     assert!(network.devices[PHONE].reads(1));
@@ -290,5 +290,5 @@ fn edits_that_fill_an_entry_are_split_to_leave_room_for_encryption() {
     let edits = (0..1000).map(|key| put(key, if key == 0 { MAX_VALUE } else { 8 }).unwrap());
     let phone = &mut network.devices[PHONE];
     assert!(phone.handle(Input::Edit { token: 0, edits: edits.collect() }));
-    assert_eq!(map::scan(&drawer(1), map::Keys::All, phone.replica.book().rows()).count(), 1000);
+    assert_eq!(map::scan(&drawer(1), map::Keys::All, phone.replica.store().rows()).count(), 1000);
 }

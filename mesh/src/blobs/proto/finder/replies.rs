@@ -7,6 +7,7 @@ use std::time::Duration;
 use aether_core::{BlobId, PublicKey, Time};
 
 use super::{Finder, Output, QueryReply, micros, slots};
+use crate::common::proto::rate::RateWindow;
 
 /// A reply that is waiting for its random delay to elapse.
 #[derive(Debug)]
@@ -15,13 +16,6 @@ pub(super) struct PendingReply {
     pub(super) at: Time,
     /// Whether the driver has been asked which of the blobs are in the store.
     pub(super) is_checked: bool,
-}
-
-/// A requester's query count in the current rate limit window.
-#[derive(Debug)]
-pub(super) struct RateWindow {
-    since: Time,
-    queries: u32,
 }
 
 /// Time that a pending reply waits for the store lookup before its table entry can be reused.
@@ -48,12 +42,8 @@ impl Finder {
                 self.requesters.remove(&oldest);
             }
         }
-        let window = self.requesters.entry(from).or_insert(RateWindow { since: now, queries: 0 });
-        if now >= window.since + config.allowance {
-            *window = RateWindow { since: now, queries: 0 };
-        }
-        window.queries = window.queries.saturating_add(1);
-        window.queries <= config.max_looks
+        let window = self.requesters.entry(from).or_insert(RateWindow::new(now));
+        window.admit(now, config.allowance, config.max_looks)
     }
 
     /// Draws a random reply delay. Given a random number `r` below the node count, the delay falls

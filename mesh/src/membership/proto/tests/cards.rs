@@ -27,7 +27,7 @@ fn a_forged_card_changes_nothing_and_is_reported() {
     let mut fixture = Fixture::with_members(Config::default(), [2, 3]);
     let elsewhere = Genesis::open("elsewhere").unwrap().mesh_id();
     let foreign = Card::sign(&key(5), &elsewhere, INCARNATION, 1, false, profile(5));
-    for bad in [forged(&card(4, 1)), forged(&card(2, 2)), forged(&farewell(2, 9)), foreign] {
+    for bad in [forged(&card(4, 1)), forged(&card(2, 2)), forged(&leave_message(2, 9)), foreign] {
         fixture.says(3, hello([Update::Card(bad)]));
         assert_eq!(fixture.forgers(), [peer(3)]);
     }

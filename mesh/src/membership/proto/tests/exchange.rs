@@ -106,10 +106,10 @@ fn lost_news_is_fetched_by_a_node_that_is_sent_no_digest() {
 }
 
 #[test]
-fn a_tombstone_goes_to_a_peer_that_lists_the_member_as_a_suspicion_or_a_farewell() {
+fn a_tombstone_goes_to_a_peer_that_lists_the_member_as_a_suspicion_or_a_leave_message() {
     let mut rosters = [roster(1, [2]), roster(2, [1, 3, 4])];
     rosters[0].add_tombstone(peer(3), (INCARNATION, 1), None);
-    rosters[0].add_tombstone(peer(4), (INCARNATION, 2), Some(farewell(4, 2)));
+    rosters[0].add_tombstone(peer(4), (INCARNATION, 2), Some(leave_message(4, 2)));
     let mut pair = Pair::connect(rosters);
     pair.pass(2);
     assert!(pair.rosters[1].members[&peer(3)].reported.is_some());

@@ -60,7 +60,7 @@ fn a_leaving_node_says_so_and_falls_silent() {
 }
 
 #[test]
-fn who_is_connected_is_sent_farewell_first_and_before_its_card_came() {
+fn who_is_connected_is_sent_leave_message_first_and_before_its_card_came() {
     let mut fixture = Fixture::with_members(Config::default(), 2..42);
     for n in [50, 51] {
         fixture.handle(Input::Connected { peer: peer(n) });
@@ -74,16 +74,16 @@ fn who_is_connected_is_sent_farewell_first_and_before_its_card_came() {
 }
 
 #[test]
-fn a_farewell_removes_at_once_and_is_passed_on() {
+fn a_leave_message_removes_at_once_and_is_passed_on() {
     let mut fixture = Fixture::with_members(Config::default(), [2, 3]);
-    fixture.says(3, hello([Update::Card(farewell(3, 2))]));
+    fixture.says(3, hello([Update::Card(leave_message(3, 2))]));
     assert_eq!(fixture.left(), [(peer(3), true)]);
-    assert!(fixture.news().contains(&Update::Card(farewell(3, 2))));
+    assert!(fixture.news().contains(&Update::Card(leave_message(3, 2))));
     fixture.says(2, hello([Update::Card(card(3, 1)), Update::Card(card(3, 2))]));
     assert!(!fixture.knows(3));
     // An unknown peer that leaves gets a tombstone, so an older card of that peer is ignored if it
     // arrives late.
-    fixture.says(2, hello([Update::Card(farewell(4, 2)), Update::Card(card(4, 1))]));
+    fixture.says(2, hello([Update::Card(leave_message(4, 2)), Update::Card(card(4, 1))]));
     assert!(!fixture.knows(4));
     assert_eq!(fixture.left(), []);
 }
@@ -112,7 +112,7 @@ fn the_remembered_dead_are_bounded_the_oldest_forgotten() {
     let config = Config { max_dead: 3, ..Config::default() };
     let mut fixture = Fixture::with_members(config, 2..10);
     for n in 2..8 {
-        fixture.says(n, hello([Update::Card(farewell(n, 2))]));
+        fixture.says(n, hello([Update::Card(leave_message(n, 2))]));
         fixture.now = fixture.now + Duration::from_millis(1);
     }
     let dead: BTreeSet<PublicKey> = fixture.roster.dead.keys().copied().collect();
@@ -124,7 +124,7 @@ fn news_is_bounded_however_many_come_and_go() {
     let config = Config { max_members: 4, ..Config::default() };
     let mut fixture = Fixture::new(config);
     for n in 2..200 {
-        fixture.says(2, hello([Update::Card(card(n, 1)), Update::Card(farewell(n, 2))]));
+        fixture.says(2, hello([Update::Card(card(n, 1)), Update::Card(leave_message(n, 2))]));
     }
     let most = fixture.roster.updates.pending.len();
     assert!(most <= 4, "{most} updates wait");

@@ -8,6 +8,7 @@ use aether_core::{PublicKey, Time};
 use minicbor::bytes::ByteVec;
 
 use super::{Announcement, Directory, MAX_TOLD, Message, Output, PageEntry};
+use crate::common::proto::rate::RateWindow;
 
 /// The initial cursor: a sync starts with the most recently learnt announcement.
 const NEWEST: u64 = u64::MAX;
@@ -23,20 +24,13 @@ pub(super) struct SyncRequest {
     pub(super) deadline: Time,
 }
 
-/// A neighbour's request count in the current rate limit window.
-#[derive(Debug)]
-pub(super) struct RateWindow {
-    since: Time,
-    pages: u32,
-}
-
 impl Directory {
     pub(super) fn on_connected(&mut self, peer: PublicKey) {
         if peer == self.me {
             return;
         }
         if self.neighbours.len() < self.config.max_neighbours {
-            self.neighbours.entry(peer).or_insert(RateWindow { since: self.now, pages: 0 });
+            self.neighbours.entry(peer).or_insert(RateWindow::new(self.now));
         }
         if !self.relies_on_members() || self.finished_syncs as usize + self.syncs.len() < 2 {
             self.start_sync(peer);
@@ -80,11 +74,7 @@ impl Directory {
     /// Counts a request, and returns whether the neighbour is within its rate limit.
     fn admit_request(&mut self, from: &PublicKey) -> bool {
         let Some(window) = self.neighbours.get_mut(from) else { return false };
-        if self.now >= window.since + self.config.refresh {
-            *window = RateWindow { since: self.now, pages: 0 };
-        }
-        window.pages += 1;
-        window.pages <= self.config.max_pages
+        window.admit(self.now, self.config.refresh, self.config.max_pages)
     }
 
     /// Builds the page that starts below the given cursor.

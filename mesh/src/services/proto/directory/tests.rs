@@ -267,7 +267,7 @@ fn a_member_that_left_serves_nothing_until_it_says_something_new() {
     let mut f = Fixture::new(Config::default());
     f.announces(2, 5, &[instance("store", 1)]);
     f.changed();
-    f.handle(Event::MemberLeft { peer: peer(2), farewell: false });
+    f.handle(Event::MemberLeft { peer: peer(2), is_graceful: false });
     assert!(!f.is_live(2));
     assert_eq!(f.changed(), ["store"]);
     f.announces(2, 5, &[instance("store", 1)]);
@@ -277,13 +277,13 @@ fn a_member_that_left_serves_nothing_until_it_says_something_new() {
 }
 
 #[test]
-fn after_a_farewell_nothing_of_that_incarnation_counts() {
+fn after_a_leave_message_nothing_of_that_incarnation_counts() {
     let mut f = Fixture::new(Config::default());
     f.announces(2, 5, &[instance("store", 1)]);
     // Node 3 is known as a member, but hasn't announced any service yet.
     f.handle(Event::Member { peer: peer(3), life: 1 });
     for n in [2, 3] {
-        f.handle(Event::MemberLeft { peer: peer(n), farewell: true });
+        f.handle(Event::MemberLeft { peer: peer(n), is_graceful: true });
         f.announces(n, 6, &[instance("store", 1)]);
         assert!(!f.is_live(n), "{n}");
         let later = f.sign(n, (2, 1), &[instance("store", 1)]);
@@ -294,16 +294,16 @@ fn after_a_farewell_nothing_of_that_incarnation_counts() {
 
 #[test]
 fn a_late_report_that_an_earlier_incarnation_left_does_not_end_the_next() {
-    for farewell in [true, false] {
+    for is_graceful in [true, false] {
         let mut f = Fixture::new(Config::default());
         f.handle(Event::Member { peer: peer(2), life: 1 });
         let restarted = f.sign(2, (2, 1), &[instance("store", 1)]);
         f.hears(2, &restarted);
-        f.handle(Event::MemberLeft { peer: peer(2), farewell });
+        f.handle(Event::MemberLeft { peer: peer(2), is_graceful });
         assert!(f.is_live(2));
         f.handle(Event::Member { peer: peer(2), life: 2 });
         assert!(f.is_live(2));
-        f.handle(Event::MemberLeft { peer: peer(2), farewell });
+        f.handle(Event::MemberLeft { peer: peer(2), is_graceful });
         assert!(!f.is_live(2));
     }
 }

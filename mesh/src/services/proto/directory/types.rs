@@ -153,7 +153,7 @@ pub enum Event {
         /// The peer.
         peer: PublicKey,
         /// Whether the node announced its own departure.
-        farewell: bool,
+        is_graceful: bool,
     },
     /// A local client needs a service.
     Look {

@@ -259,7 +259,7 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
         for bytes in messages {
             other.handle(Input::Message { from: one.key, bytes })?;
         }
-        let rows = other.replica.book().rows();
+        let rows = other.replica.store().rows();
         for found in store::changes(rows, &letter(), at) {
             let (position, local, tip) = found?;
             at = position;

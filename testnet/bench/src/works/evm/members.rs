@@ -33,7 +33,7 @@ pub(super) async fn start(
         seeds.extend(node.addresses().await?);
         nodes.push(node);
     }
-    let mut config = ChainConfig::new(dev::CHAIN_ID).with_rules(2);
+    let mut config = ChainConfig::new(dev::CHAIN_ID);
     config.accounts.insert(dev::Key::test(0).address(), U256::from(10_000 * ETHER));
     let validator = |node: &Node| Validator { key: node.secret_key().public(), stake: 1 };
     let genesis = Genesis {

@@ -6,7 +6,7 @@ use super::Sandbox;
 fn with_history(name: &str) -> Option<Sandbox> {
     let sandbox = Sandbox::new(name, "git")?;
     sandbox.passes(
-        r"printf '# comment\na 0 .ci\n  a/src\nb 1 b\nc 2 c\n' >.ci/judges.txt
+        r"printf '# comment\na 0 1 .ci\n  a/src\nb 1 1 b\nc 2 1 c\n' >.ci/judges.txt
         git init --quiet
         for change in a/10 b/12 c/15; do
             mkdir -p ${change%/*}/src
@@ -47,7 +47,15 @@ fn every_judge_gets_its_turn_in_daily_and_weekly_runs() {
         let turns = format!("for day in {days}; do CI_BASE=HEAD .ci/due $day; done");
         assert_eq!(sandbox.passes(&format!("{turns} | grep due | sort")), "a due\nb due\nc due\n");
     }
-    sandbox.fails("echo 'd 5 a' >>.ci/judges.txt; .ci/due 0", "invalid turn 5 of d");
+    sandbox.fails("echo 'd 5 1 a' >>.ci/judges.txt; .ci/due 0", "invalid turn 5 of d");
+}
+
+#[test]
+fn a_changed_judge_is_deferred_past_the_limit_but_not_in_its_turn() {
+    let Some(sandbox) = with_history("limit") else { return };
+    sandbox.passes(r"printf 'a 0 30 a\nb 1 30 b\nc 2 30 c\n' >.ci/judges.txt");
+    assert_eq!(sandbox.passes(".ci/due 4"), "a waits\nb changed\nc deferred\n");
+    assert_eq!(sandbox.passes(".ci/due 2"), "a waits\nb deferred\nc changed\n");
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn with_judge(name: &str, script: &str) -> Option<Sandbox> {
 
 #[test]
 fn an_omission_fails_unless_it_is_allowed() {
-    let judge = "cd testnet; checks/omit.sh kv/tool 'no tool'; exit $STATUS";
+    let judge = "cd testkit; checks/omit.sh kv/tool 'no tool'; exit $STATUS";
     let Some(sandbox) = with_judge("omission", judge) else { return };
     for status in [0, 77] {
         let run = format!("STATUS={status} .ci/run kv");

@@ -6,10 +6,10 @@ use aether_mesh::PeerId;
 use bytes::Bytes;
 use reqwest::{Method, RequestBuilder};
 
-use super::{MAP, NewShardmap, Shardmap, ShardmapKeys, ShardmapRecovery, Shardmaps};
+use super::{NewShardmap, Shardmap, ShardmapKeys, ShardmapRecovery, Shardmaps};
 use crate::{
     client::{Client, ClientError, TIMEOUT},
-    raft::{BackupFile, KvTicket},
+    raft::BackupFile,
     replication::kind::Cluster,
 };
 
@@ -32,16 +32,6 @@ impl Client {
     /// Creates a sharded map.
     pub async fn create_shardmap(&self, new: &NewShardmap) -> Result<Shardmap, ClientError> {
         self.json(self.to_shardmaps(Method::POST, &[])?.json(new)).await
-    }
-
-    /// Joins a sharded map, without waiting until the node has fetched its shards.
-    pub async fn join_shardmap(&self, ticket: &str) -> Result<Shardmap, ClientError> {
-        self.join_cluster(&MAP, ticket).await
-    }
-
-    /// Returns a ticket for joining a sharded map.
-    pub async fn shardmap_ticket(&self, map: &str) -> Result<KvTicket, ClientError> {
-        self.cluster_ticket(Cluster::shardmap(map)).await
     }
 
     /// Starts to drain a node of a sharded map.

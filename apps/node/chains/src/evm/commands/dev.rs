@@ -25,8 +25,6 @@ pub(crate) const ETHER: u128 = 10_000;
 
 pub struct DevChain {
     config: ChainConfig,
-    /// Whether `--rules` was given. If not, a stored chain keeps those that it started with.
-    names_rules: bool,
     evm: String,
     api: String,
     output: Output,
@@ -47,7 +45,6 @@ fn other_flags(earlier: &ChainConfig, wanted: &ChainConfig) -> String {
     let flags = |config: &ChainConfig| {
         [
             format!("--chain-id {}", config.chain_id),
-            format!("--rules {}", config.rules),
             format!("--gas-price {}wei", config.gas_price),
             format!("--gas-limit {}", config.gas_limit),
             format!("--history {}s", config.history.as_secs()),
@@ -68,6 +65,15 @@ fn other_flags(earlier: &ChainConfig, wanted: &ChainConfig) -> String {
     other.chain(funds).chain(policy).collect::<Vec<_>>().join(" and ")
 }
 
+/// Gives a configuration the rules with which the stored chain started, since they are in its id.
+const fn resuming(mut config: ChainConfig, stored: Option<&ChainConfig>) -> ChainConfig {
+    if let Some(stored) = stored {
+        config.rules = stored.rules;
+        config.is_dev = stored.is_dev;
+    }
+    config
+}
+
 impl DevChain {
     pub fn new(common: &Common, dev: Dev) -> anyhow::Result<Self> {
         let Dev { evm, api, chain_id, parameters } = dev;
@@ -76,18 +82,11 @@ impl DevChain {
         parameters.configure(&mut config);
         let accounts = sum_balances(funded.chain(parameters.fund).map(Ok));
         config.accounts = accounts.map_err(anyhow::Error::msg)?;
-        config.is_dev = config.rules >= 2;
+        config.is_dev = true;
         config.check()?;
         let key = aether_core::SecretKey::from_bytes(*b"the public key of aether evm dev");
         let folder = DevFolder::new(common, &key, "another node")?;
-        Ok(Self {
-            config,
-            names_rules: parameters.rules.is_some(),
-            evm,
-            api,
-            output: common.output,
-            folder,
-        })
+        Ok(Self { config, evm, api, output: common.output, folder })
     }
 
     /// Returns the setting overrides that make this a standalone node.
@@ -109,11 +108,7 @@ impl DevChain {
         let earlier = groups.get(NAME).await.ok();
         let stored =
             earlier.as_ref().and_then(|one| ChainConfig::decode(&one.genesis()?.application).ok());
-        let mut config = self.config.clone();
-        if let Some(stored) = stored.as_ref().filter(|_| !self.names_rules) {
-            config.rules = stored.rules;
-            config.is_dev = stored.is_dev;
-        }
+        let config = resuming(self.config.clone(), stored.as_ref());
         let genesis = Genesis {
             mesh: node.mesh(),
             name: NAME.to_owned(),

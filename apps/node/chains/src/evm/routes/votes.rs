@@ -80,7 +80,7 @@ async fn cast(
         }
     };
     let governance = describe(&chain.governance().await?, &chain.open_votes().await?);
-    Ok(ChainVoted { outcome, proposal, governance, _non_exhaustive: () })
+    Ok(ChainVoted { outcome, proposal, governance })
 }
 
 pub(super) fn parse(decisions: &[String]) -> Result<Vec<Decision>, Problem> {
@@ -93,7 +93,6 @@ fn proposal(open: &OpenVote) -> ChainProposal {
         voters: open.voters.iter().map(|key| peer_id(key).to_string()).collect(),
         stake: open.stake,
         quorum: open.quorum,
-        _non_exhaustive: (),
     }
 }
 
@@ -101,7 +100,6 @@ pub(super) fn describe(decided: &Governance, votes: &[OpenVote]) -> ChainGoverna
     let upgrade = |(rules, block): (U256, U256)| ChainUpgrade {
         rules: rules.saturating_to(),
         block: block.saturating_to(),
-        _non_exhaustive: (),
     };
     let settings = &decided.settings;
     ChainGovernance {
@@ -115,6 +113,5 @@ pub(super) fn describe(decided: &Governance, votes: &[OpenVote]) -> ChainGoverna
         restricts_deployers: settings.restricts_deployers,
         deployers: decided.deployers.iter().map(Address::to_string).collect(),
         votes: votes.iter().map(proposal).collect(),
-        _non_exhaustive: (),
     }
 }

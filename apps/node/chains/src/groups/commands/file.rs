@@ -129,7 +129,7 @@ pub(super) async fn verify(common: &Common, file: &Path, trust: TrustArgs) -> an
 /// and index.
 fn describe(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<Value> {
     match item {
-        Item::Lot { commands, .. } => commands.iter().map(command).collect(),
+        Item::Batch { commands, .. } => commands.iter().map(command).collect(),
         Item::Evidence(evidence) => {
             vec![
                 json!({ "do": "accuse", "validator": peer(evidence.epoch(), evidence.offender()) }),

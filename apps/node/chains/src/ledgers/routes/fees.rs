@@ -67,5 +67,5 @@ pub(super) async fn collect(
     };
     let collected = with_deadline(None, async { Ok(collecting.await) }).await?;
     let (amount, id) = collected.map_err(|error| problem(Failure::of_call(&error, false)))?;
-    Ok(Json(LedgerFees { from, amount_text: amount.to_string(), id, _non_exhaustive: () }))
+    Ok(Json(LedgerFees { from, amount_text: amount.to_string(), id }))
 }

@@ -23,9 +23,11 @@ const MAX_TERM: u64 = 10 * 366 * 86_400;
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct CreateQuery {
-    /// Makes refused calls free until version 3 of the rules.
+    /// Refused if true: lenient ledgers can't be founded.
+    #[param(ignore)]
     lenient: Option<bool>,
-    /// 1, or 2, which is the default.
+    /// Refused unless 2.
+    #[param(ignore)]
     edition: Option<u8>,
     /// The account that receives all fees. By default, each block's proposer receives its fees.
     fees_to: Option<String>,
@@ -45,6 +47,9 @@ pub(super) async fn create(
 ) -> Result<(StatusCode, Json<Group>), Problem> {
     let wrong =
         |error: &dyn ToString| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string());
+    if query.lenient == Some(true) || query.edition.is_some_and(|edition| edition != 2) {
+        return Err(wrong(&"new ledgers are of the second edition: drop `lenient` and `edition`"));
+    }
     let staker = staking.as_ref().map(|staking| staking.founder);
     let fees_to = query.fees_to.as_deref().map(parse_address).transpose()?;
     let named = [governor, staker, fees_to].into_iter().flatten();
@@ -66,7 +71,8 @@ pub(super) async fn create(
         config.staking = Some(Staking { least, term, lost });
         config.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
     }
-    let encoded = encode(&config, &query, fees_to).map_err(|error| wrong(&error))?;
+    let setup = Setup::from(config.clone()).edition(2);
+    let encoded = fees_to.into_iter().fold(setup, Setup::fee_recipient).encode();
     if encoded.len() > Genesis::MAX_APPLICATION {
         let count = config.accounts.len();
         let most = count * Genesis::MAX_APPLICATION / encoded.len();
@@ -79,29 +85,4 @@ pub(super) async fn create(
     let checked = GenesisConfig::decode(&encoded);
     checked.map_err(|error| wrong(&error))?;
     found(&api.groups, &group, encoded, None).await
-}
-
-/// Encodes the kind of genesis that was asked for.
-fn encode(
-    config: &GenesisConfig,
-    query: &CreateQuery,
-    fees_to: Option<Address>,
-) -> Result<Vec<u8>, String> {
-    let CreateQuery { lenient, edition, .. } = *query;
-    let edition = match (edition, fees_to) {
-        (Some(edition @ (0 | 3..)), _) => {
-            return Err(format!("invalid edition {edition}: use 1 or 2"));
-        }
-        (Some(1), Some(_)) => return Err("a recipient of fees needs the second edition".into()),
-        (None, Some(_)) => Some(2),
-        (edition, _) => edition,
-    };
-    if lenient == Some(true) && edition == Some(2) {
-        return Err("a lenient ledger is of the first edition, without a recipient of fees".into());
-    }
-    if lenient == Some(true) {
-        return Ok(config.encode_lenient());
-    }
-    let setup = Setup::from(config.clone()).edition(edition.unwrap_or(2));
-    Ok(fees_to.into_iter().fold(setup, Setup::fee_recipient).encode())
 }

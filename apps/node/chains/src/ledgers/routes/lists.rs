@@ -62,12 +62,7 @@ pub(super) async fn rules(
             edition: 1 + u8::from(ledger.is_second_edition(view)),
             supported: Tokens::RULES,
             governor: ledger.beginning().governor,
-            upgrade: pending.map(|next| LedgerUpgrade {
-                version: next.rules,
-                height: next.height,
-                _non_exhaustive: (),
-            }),
-            _non_exhaustive: (),
+            upgrade: pending.map(|next| LedgerUpgrade { version: next.rules, height: next.height }),
         }
     });
     rules.await.map(Json)
@@ -92,9 +87,7 @@ pub(super) async fn name(
 ) -> Result<Json<LedgerName>, Problem> {
     let row = row_key(&NameRecord::row(&name));
     match read_state(&api, &ledger, query, move |_, view| view.read(&row)).await? {
-        Some(NameRecord { account, owner }) => {
-            Ok(Json(LedgerName { name, account, owner, _non_exhaustive: () }))
-        }
+        Some(NameRecord { account, owner }) => Ok(Json(LedgerName { name, account, owner })),
         None => {
             Err(Problem::new(StatusCode::NOT_FOUND, format!("name {name:?} is not registered")))
         }
@@ -115,12 +108,7 @@ pub(super) async fn names(
 ) -> Result<Json<Vec<LedgerName>>, Problem> {
     let page =
         read_current(&api, &ledger, move |_, view| lists::names(view, after.as_deref(), PAGE));
-    let describe = |(name, NameRecord { account, owner })| LedgerName {
-        name,
-        account,
-        owner,
-        _non_exhaustive: (),
-    };
+    let describe = |(name, NameRecord { account, owner })| LedgerName { name, account, owner };
     Ok(Json(page.await?.into_iter().map(describe).collect()))
 }
 
@@ -140,12 +128,8 @@ pub(super) async fn tokens(
     let after: Option<Symbol> = query.parse()?;
     let page =
         read_current(&api, &ledger, move |_, view| lists::tokens(view, after.as_ref(), PAGE));
-    let describe = |(token, Token { issuer, supply })| LedgerToken {
-        token,
-        issuer,
-        amount: supply,
-        _non_exhaustive: (),
-    };
+    let describe =
+        |(token, Token { issuer, supply })| LedgerToken { token, issuer, amount: supply };
     Ok(Json(page.await?.into_iter().map(describe).collect()))
 }
 
@@ -174,7 +158,6 @@ pub(super) async fn escrows(
         token,
         amount,
         until_ms: until,
-        _non_exhaustive: (),
     };
     Ok(Json(page.await?.into_iter().map(describe).collect()))
 }

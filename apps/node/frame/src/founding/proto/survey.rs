@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_release_and_another_cluster_stop_nothing() {
+    fn a_statement_without_terms_and_another_cluster_stop_nothing() {
         let answers = [(LABEL.to_owned(), Answer::Nothing)].into();
         let earlier = Heard::Statement(Statement { answers, ..Statement::default() });
         let survey = survey(earlier, Heard::OtherSecret);

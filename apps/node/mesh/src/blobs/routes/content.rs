@@ -2,10 +2,7 @@
 
 use aether_mesh::{BlobId, Blobs, GetError, blobs::BlobStatus};
 use aether_node_api::problem::Problem;
-use aether_node_frame::server::{
-    limiter::Limiter,
-    ranges::{parse_range, requested_range},
-};
+use aether_node_frame::server::{limiter::Limiter, ranges::requested_range};
 use axum::{
     body::Body,
     extract::{Path, Query, State},
@@ -70,7 +67,7 @@ pub(super) async fn read(
         ));
     };
     let tag = format!("\"{id}\"");
-    let range = requested_range(&headers, &tag).and_then(|range| parse_range(range, size));
+    let range = requested_range(&headers, &tag, size);
     let (start, end) = range.unwrap_or((0, size));
     if range.is_some() && start >= end {
         let problem = Problem::new(

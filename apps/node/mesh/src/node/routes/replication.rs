@@ -106,7 +106,7 @@ pub(super) async fn namesakes(
         let why = format!("unsupported kind {kind}: expected one of {}", known.join(", "));
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
     };
-    replication::namesakes(api.node(), Cluster { kind, name: &name }).await.map(Json)
+    replication::name_conflicts(api.node(), Cluster { kind, name: &name }).await.map(Json)
 }
 
 /// Lists the blobs, spaces, partitioned maps and results of jobs that no other node is known to

@@ -68,11 +68,7 @@ pub(super) async fn calls(
         // All clients of a service share one balancer, so this one sees the others' calls.
         let instances = api.node().client(&service).instances().await?;
         if cached.contains(&service) || instances.iter().any(has_been_called) {
-            called.push(CalledService {
-                service,
-                instances: most_notable(instances),
-                _non_exhaustive: (),
-            });
+            called.push(CalledService { service, instances: most_notable(instances) });
         }
     }
     called.sort_by(|a, b| a.service.cmp(&b.service));
@@ -90,7 +86,6 @@ fn most_notable(mut instances: Vec<ServiceInstance>) -> Vec<CalledInstance> {
         in_flight: one.in_flight,
         latency_ms: one.latency.map(|latency| latency.as_secs_f64() * 1000.0),
         is_breaker_open: one.is_broken,
-        _non_exhaustive: (),
     });
     instances.collect()
 }

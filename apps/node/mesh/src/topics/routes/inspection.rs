@@ -34,7 +34,6 @@ pub(super) async fn status(State(api): State<Api>) -> Result<Json<Vec<TopicStatu
         waiting: topic.waiting,
         received: topic.received,
         missed: topic.missed,
-        _non_exhaustive: (),
     });
     Ok(Json(topics.collect()))
 }
@@ -70,7 +69,6 @@ pub(super) async fn arrivals(
         is_joined: recorded.is_joined,
         since_ms: recorded.since,
         envelopes: recorded.envelopes.into_iter().skip(older).filter_map(api_arrival).collect(),
-        _non_exhaustive: (),
     }))
 }
 
@@ -92,6 +90,5 @@ fn api_arrival(arrival: Arrival) -> Option<TopicArrival> {
         arrived_ms: arrival.arrived,
         via,
         from,
-        _non_exhaustive: (),
     })
 }

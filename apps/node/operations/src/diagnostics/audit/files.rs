@@ -94,7 +94,6 @@ mod tests {
             path: "/r".to_owned(),
             status: Some(200),
             lost_before: None,
-            _non_exhaustive: (),
         }
     }
 

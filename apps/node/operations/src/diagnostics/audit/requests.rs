@@ -111,7 +111,6 @@ impl Pending {
             path: Redactor::default().text(&path),
             status: self.status,
             lost_before: None,
-            _non_exhaustive: (),
         }
     }
 }

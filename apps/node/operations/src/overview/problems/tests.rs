@@ -23,7 +23,6 @@ fn mesh(count: usize) -> Vec<Observed> {
         memory_bytes: None,
         disk_free_bytes: None,
         leads: Vec::new(),
-        _non_exhaustive: (),
     };
     let observed = |node| Observed { node, findings: Vec::new(), unanswered: Duration::ZERO };
     (1..=count).map(node).map(observed).collect()
@@ -92,7 +91,6 @@ fn a_cut_names_its_direction_and_explains_a_silence() {
         path: OverviewPath::Direct,
         round_trip_ms: None,
         deaf: Some(all[1].node.peer),
-        _non_exhaustive: (),
     });
     let expected = "Warning 3 cut one way: node2 no longer hears node1 and node3";
     assert_eq!(texts(&all, &links), [expected]);

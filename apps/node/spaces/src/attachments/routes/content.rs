@@ -4,10 +4,7 @@
 use aether_core::BlobId;
 use aether_crdt::{AttachmentContent, AttachmentError};
 use aether_node_api::problem::Problem;
-use aether_node_frame::{
-    server::ranges::{parse_range, requested_range},
-    typed,
-};
+use aether_node_frame::{server::ranges::requested_range, typed};
 use axum::{
     body::Body,
     extract::{Path, Query, State},
@@ -66,7 +63,7 @@ pub(super) async fn read(
     let file = all.pop().ok_or(AttachmentError::NotFound(name)).map_err(problem)?;
     let size = file.size;
     let tag = format!("\"{}\"", BlobId::of(format!("{} {}", file.id, file.media_type).as_bytes()));
-    let range = requested_range(&headers, &tag).and_then(|range| parse_range(range, size));
+    let range = requested_range(&headers, &tag, size);
     let (start, end) = range.unwrap_or((0, size));
     if range.is_some() && start >= end {
         let detail = format!("range not satisfiable: the file has {size} bytes");

@@ -136,7 +136,7 @@ async fn note_checkpoints(node: &Connected, space: &str) {
 pub(super) async fn restore(common: &Common, args: RestoreArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.remote)?;
     let device = device(&node, &args.space, args.device.as_ref()).await?;
-    let what = SpaceRestore { item: args.item, device, since: args.since, _non_exhaustive: () };
+    let what = SpaceRestore { item: args.item, device, since: args.since };
     let restored = node.explain(node.client.restore_in_space(&args.space, &what).await)?;
     match common.output {
         Output::Json => output::json(&restored)?,

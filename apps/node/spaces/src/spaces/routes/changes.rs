@@ -61,7 +61,7 @@ pub(super) async fn changes(
         }
         None => None,
     };
-    Ok(Json(MapChanges { epoch, position, changes, _non_exhaustive: () }))
+    Ok(Json(MapChanges { epoch, position, changes }))
 }
 
 fn read(map: &Map<String, AnyJson>, after: u64) -> Result<Option<Vec<MapChange>>, LookupError> {
@@ -85,7 +85,7 @@ fn read(map: &Map<String, AnyJson>, after: u64) -> Result<Option<Vec<MapChange>>
         if bytes > MAX_BYTES {
             return Ok(None);
         }
-        changes.push(MapChange { key, value, _non_exhaustive: () });
+        changes.push(MapChange { key, value });
     }
     Ok(Some(changes))
 }

@@ -30,7 +30,7 @@ pub(super) async fn contents(
         let is_truncated = maps.len().max(documents.len()) > MAX_NAMES;
         maps.truncate(MAX_NAMES);
         documents.truncate(MAX_NAMES);
-        Ok(SpaceContents { maps, documents, is_truncated, _non_exhaustive: () })
+        Ok(SpaceContents { maps, documents, is_truncated })
     });
     listed.await.map(Json)
 }

@@ -86,6 +86,5 @@ fn describe(invite: Invite) -> SpaceInvite {
         expires,
         is_standing: invite.is_standing,
         link: None,
-        _non_exhaustive: (),
     }
 }

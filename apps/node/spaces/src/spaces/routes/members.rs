@@ -56,7 +56,7 @@ pub(super) async fn people(
     let space = open(&api.spaces, &space).await?;
     let access = access_of(&space);
     let people = space.people().await.map_err(open_problem)?.into_iter().map(participant).collect();
-    Ok(Json(SpacePeople { access: access.to_owned(), people, _non_exhaustive: () }))
+    Ok(Json(SpacePeople { access: access.to_owned(), people }))
 }
 
 pub(crate) fn participant(one: Participant) -> SpaceParticipant {
@@ -66,7 +66,6 @@ pub(crate) fn participant(one: Participant) -> SpaceParticipant {
         person: one.person.as_ref().map(|person| person.id),
         person_name: one.person.map(|person| person.name).filter(|name| !name.is_empty()),
         name: one.name,
-        _non_exhaustive: (),
     }
 }
 
@@ -160,7 +159,7 @@ pub(super) async fn guests(
     let mut guests = Vec::new();
     for node in space.members().await.map_err(open_problem)?.iter().map(aether_crdt::Member::peer) {
         for (name, role) in crate::rosters::read(&space, node).await {
-            guests.push(SpaceGuest { node, name, role: role.to_string(), _non_exhaustive: () });
+            guests.push(SpaceGuest { node, name, role: role.to_string() });
         }
     }
     Ok(Json(guests))

@@ -38,7 +38,6 @@ pub(super) async fn sync(
         peers: peers.into_iter().map(api_peer).collect(),
         warnings: standing::warnings(&space).await.map_err(open_problem)?,
         bytes: space.footprint().await.ok().map(api_bytes),
-        _non_exhaustive: (),
     }))
 }
 
@@ -57,13 +56,13 @@ pub(super) async fn show_standing(
 
 const fn api_bytes(footprint: Footprint) -> SpaceBytes {
     let Footprint { live, dead, trashed, has_checkpoints, .. } = footprint;
-    SpaceBytes { live, dead, trashed, has_checkpoints, _non_exhaustive: () }
+    SpaceBytes { live, dead, trashed, has_checkpoints }
 }
 
 fn api_tip(FeedTip { author, incarnation, number, is_forked, .. }: FeedTip) -> SpaceTip {
     // An incarnation uses all 64 bits, which JavaScript's numbers don't have.
     let incarnation = format!("{incarnation:016x}");
-    SpaceTip { author: peer_id(&author), incarnation, number, is_forked, _non_exhaustive: () }
+    SpaceTip { author: peer_id(&author), incarnation, number, is_forked }
 }
 
 fn api_peer(peer: SyncPeer) -> SpacePeer {
@@ -75,6 +74,5 @@ fn api_peer(peer: SyncPeer) -> SpacePeer {
         awaits_reply,
         has_rejected_early,
         is_ahead: peer.is_ahead,
-        _non_exhaustive: (),
     }
 }

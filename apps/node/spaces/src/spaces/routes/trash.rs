@@ -83,17 +83,7 @@ pub(super) async fn restore(
     };
     let Restored { values, files, documents, revoked, overwritten, recent, unavailable, .. } =
         restored.map_err(problem)?;
-    let _non_exhaustive = ();
-    Ok(Json(SpaceRestored {
-        values,
-        files,
-        documents,
-        revoked,
-        overwritten,
-        recent,
-        unavailable,
-        _non_exhaustive,
-    }))
+    Ok(Json(SpaceRestored { values, files, documents, revoked, overwritten, recent, unavailable }))
 }
 
 /// Frees a space's deleted files and other nodes' revoked writes, on this node only. This can't be
@@ -135,7 +125,6 @@ fn describe(item: TrashItem) -> SpaceTrashItem {
         device: item.device,
         time: humantime::format_rfc3339_seconds(item.time).to_string(),
         holder: item.holder,
-        _non_exhaustive: (),
     }
 }
 

@@ -52,7 +52,7 @@ impl QueryArgs {
         query.is_by_node = self.by_node;
         query.top = self.top;
         query.hints = self.form.to_hints();
-        // In this place, nodes of the first release understand the mark too.
+        // In this place, the mark needs no later revision of programs.
         if let Map::Columns(columns) = &mut program.map
             && !columns.values.is_empty()
         {

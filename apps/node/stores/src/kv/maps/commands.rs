@@ -118,7 +118,7 @@ async fn recover(
     // ticket.
     if done.has_new_ticket {
         output::note("the ticket has changed: run `aether kv map join TICKET` on all other nodes");
-        commands::warn_of_namesakes(node, Cluster::shardmap(name)).await;
+        commands::warn_of_name_conflicts(node, Cluster::shardmap(name)).await;
         return Ok(());
     }
     let works = async |health: Option<&Replication>| {

@@ -54,7 +54,6 @@ fn node(subject: Subject<'_>, health: &Health, peer: &PeerId) -> Replica {
         state,
         behind: Some(missing as u64),
         may_stop: health.may_stop(peer),
-        _non_exhaustive: (),
     }
 }
 

@@ -34,7 +34,6 @@ pub(super) async fn locks(
         locks: leased.locks.iter().filter_map(api_lock).collect(),
         leases: leased.leases.iter().map(api_lease).collect(),
         is_complete: leased.is_complete,
-        _non_exhaustive: (),
     }))
 }
 
@@ -46,18 +45,12 @@ fn api_lock(lock: &LockStatus) -> Option<KvLock> {
     let mut contenders = lock.contenders.iter().map(api_contender);
     let holder = contenders.next()?;
     let waiters = contenders.collect();
-    Some(KvLock {
-        name: text(&lock.name),
-        holder,
-        waiters,
-        waiting: lock.waiting,
-        _non_exhaustive: (),
-    })
+    Some(KvLock { name: text(&lock.name), holder, waiters, waiting: lock.waiting })
 }
 
 fn api_contender(key: &KeyValue) -> KvContender {
     let lease = format!("{:x}", key.lease);
-    KvContender { lease, token: key.create_revision, value: text(&key.value), _non_exhaustive: () }
+    KvContender { lease, token: key.create_revision, value: text(&key.value) }
 }
 
 fn api_lease(lease: &LeaseStatus) -> KvLease {
@@ -66,6 +59,5 @@ fn api_lease(lease: &LeaseStatus) -> KvLease {
         ttl_seconds: lease.ttl.as_secs(),
         renewed_ms: lease.renewed,
         keys: lease.keys.iter().map(|key| text(key)).collect(),
-        _non_exhaustive: (),
     }
 }

@@ -55,7 +55,6 @@ async fn set_limits(node: &Connected, args: &LimitArgs) -> anyhow::Result<()> {
         max_bytes: args.max_bytes.unwrap_or(old.max_bytes),
         max_per_subject: args.max_per_subject.unwrap_or(old.max_per_subject),
         max_age_seconds: max_age.unwrap_or(old.max_age_seconds),
-        _non_exhaustive: (),
     };
     node.explain(node.client.set_stream_limits(&args.stream, &new).await)?;
     unchanged::note_if(old == new, "the stream already has these limits");

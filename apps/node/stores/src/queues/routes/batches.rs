@@ -58,11 +58,7 @@ async fn for_each<F: Future<Output = Result<(), Error>>>(
             Ok(()) => outcome.done.push(task),
             // The broker has failed, which says nothing about the task.
             Err(problem) if problem.status >= 500 => return Err(problem),
-            Err(problem) => outcome.refused.push(TaskRefusal {
-                task,
-                error: problem.detail,
-                _non_exhaustive: (),
-            }),
+            Err(problem) => outcome.refused.push(TaskRefusal { task, error: problem.detail }),
         }
     }
     Ok(Json(outcome))

@@ -10,7 +10,7 @@ use aether_node_api::{
 };
 use aether_node_frame::{
     feature::Endpoint,
-    replication::namesakes,
+    replication::name_conflicts,
     server::{Binary, download},
 };
 use aether_queue::{Backup, RestoreError};
@@ -44,7 +44,7 @@ fn name(api: &Api) -> Result<String, Problem> {
 /// different nodes would see different streams and tasks. `flag` names the option that overrides
 /// this check.
 async fn check_first(node: &Node, flag: &str) -> Result<(), Problem> {
-    let others = namesakes(node, Cluster::BROKER).await?;
+    let others = name_conflicts(node, Cluster::BROKER).await?;
     others.first().map_or(Ok(()), |other| {
         Err(Problem::conflict(format!(
             "the mesh already has a broker, at {other}: join it with the ticket that `aether \

@@ -74,14 +74,12 @@ pub(super) async fn show(
             max_bytes: config.max_bytes,
             max_per_subject: config.max_per_subject,
             max_age_seconds: config.max_age.map(|age| age.as_secs_f64()),
-            _non_exhaustive: (),
         },
         messages,
         bytes,
         first,
         last,
         consumers: stream.consumers().await?.into_iter().map(consumer).collect(),
-        _non_exhaustive: (),
     };
     Ok((reads, Json(details)))
 }
@@ -160,10 +158,7 @@ pub(super) async fn purge(
 ) -> Result<Json<StreamPurged>, Problem> {
     let pattern = subject.as_deref().unwrap_or(EVERY_SUBJECT);
     let keep = keep.filter(|keep| *keep > 0).map_or(Keep::Nothing, Keep::Last);
-    Ok(Json(StreamPurged {
-        messages: open(&api)?.stream(&name).purge(pattern, keep).await?,
-        _non_exhaustive: (),
-    }))
+    Ok(Json(StreamPurged { messages: open(&api)?.stream(&name).purge(pattern, keep).await? }))
 }
 
 /// Deletes a stream, with its messages and consumers.

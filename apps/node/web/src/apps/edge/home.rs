@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{
-    MAX_PATTERN, REGISTER, TUNNELS, VISIT, share,
+    MAX_PATTERN, REGISTER, TUNNELS, share,
     tunnels::{self, Duplex},
 };
 use crate::apps::{AppHost, origin::Origins, run_until_stop, urls::Pattern};
@@ -74,12 +74,10 @@ pub(in crate::apps) async fn take_visitors(
     if host.urls.edge.is_none() {
         return Ok(());
     }
-    for name in [VISIT, TUNNELS] {
-        let incoming = host.node.accept_shared_streams(name).await?;
-        let origins = Arc::clone(origins);
-        let visit = move |stream| take(Arc::clone(&origins), stream, name == TUNNELS);
-        run_until_stop(listeners, serve_streams(host.node.clone(), incoming, MAX_VISITS, visit));
-    }
+    let incoming = host.node.accept_shared_streams(TUNNELS).await?;
+    let origins = Arc::clone(origins);
+    let visit = move |stream| take(Arc::clone(&origins), stream);
+    run_until_stop(listeners, serve_streams(host.node.clone(), incoming, MAX_VISITS, visit));
     let host = Arc::clone(host);
     run_until_stop(listeners, async move {
         let Some(edge) = &host.urls.edge else { return };
@@ -93,16 +91,13 @@ pub(in crate::apps) async fn take_visitors(
     Ok(())
 }
 
-async fn take(origins: Arc<Origins>, stream: Stream, has_tunnels: bool) -> Option<()> {
+async fn take(origins: Arc<Origins>, stream: Stream) -> Option<()> {
     origins.host.urls.edge.as_ref().filter(|edge| edge.peer == stream.peer())?;
-    if !has_tunnels {
-        return serve(origins, Box::new(stream)).await;
-    }
-    tunnels::accept(stream, move |tunnel| serve(Arc::clone(&origins), Box::new(tunnel))).await;
+    tunnels::accept(stream, move |tunnel| serve(Arc::clone(&origins), tunnel)).await;
     Some(())
 }
 
-async fn serve(origins: Arc<Origins>, stream: Box<dyn Duplex>) -> Option<()> {
+async fn serve(origins: Arc<Origins>, stream: impl Duplex + 'static) -> Option<()> {
     let edge = origins.host.urls.edge.as_ref()?;
     let service = TowerToHyperService::new(origins.edge_router(edge.pattern().ok()?));
     serve_http_until(stream, edge.peer, pending(), |request| service.call(request)).await;

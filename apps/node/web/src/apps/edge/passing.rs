@@ -27,8 +27,8 @@ use tokio::{
 };
 
 use super::{
-    MAX_PATTERN, REGISTER, VISIT, share,
-    tunnels::{Duplex, MAX_TUNNELS, Tunnels},
+    MAX_PATTERN, REGISTER, share,
+    tunnels::{MAX_TUNNELS, Tunnels},
 };
 use crate::apps::{
     config::AppsSettings,
@@ -45,9 +45,6 @@ use crate::apps::{
 /// The most requests of one home node at a time, besides its pages.
 const MAX_REQUESTS: usize = 512;
 const MAX_PAGES: usize = MAX_TUNNELS as usize - MAX_REQUESTS;
-/// The same for a node of an earlier release, to which each takes one of 100 streams.
-const MAX_STREAM_REQUESTS: usize = 24;
-const MAX_STREAM_PAGES: usize = 48;
 const MAX_REGISTRATIONS: usize = 4096;
 /// How long the node may take to answer, which includes the time of an upload.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -65,20 +62,11 @@ struct Home {
     /// Each open registration has a receiver.
     registrations: watch::Sender<()>,
     tunnels: Tunnels,
-    in_tunnels: Room,
-    on_streams: Room,
-}
-
-struct Room {
     pages: Limiter,
     requests: Limiter,
 }
 
-impl Room {
-    fn new(pages: usize, requests: usize) -> Self {
-        Self { pages: Limiter::new(pages), requests: Limiter::new(requests) }
-    }
-
+impl Home {
     async fn admit(&self, is_page: bool) -> Result<OwnedSemaphorePermit, Problem> {
         let full = || Problem::busy("too many pages are connected to this node: close some");
         if is_page {
@@ -104,8 +92,8 @@ pub(in crate::apps) async fn pass_visitors_on(
         share: share(start.node, start.node.id(), peer),
         registrations: watch::Sender::new(()),
         tunnels: Tunnels::default(),
-        in_tunnels: Room::new(MAX_PAGES, MAX_REQUESTS),
-        on_streams: Room::new(MAX_STREAM_PAGES, MAX_STREAM_REQUESTS),
+        pages: Limiter::new(MAX_PAGES),
+        requests: Limiter::new(MAX_REQUESTS),
     };
     let homes = settings.homes().map_err(Error::msg)?.into_iter();
     let homes = homes.map(|(peer, pattern)| (peer, home(peer, pattern))).collect();
@@ -154,13 +142,9 @@ impl Edge {
         if home.registrations.is_closed() {
             return Err(away());
         }
-        let opener = home.tunnels.to(&self.node, *peer).await;
-        let room = if opener.is_some() { &home.in_tunnels } else { &home.on_streams };
-        let permit = Arc::new(room.admit(request.headers().contains_key(header::UPGRADE)).await?);
-        let stream: Box<dyn Duplex> = match opener {
-            Some(opener) => Box::new(opener.open().await.ok_or_else(away)?),
-            None => Box::new(self.node.open_shared_stream(*peer, VISIT).await.map_err(|_| away())?),
-        };
+        let opener = home.tunnels.to(&self.node, *peer).await.ok_or_else(away)?;
+        let permit = Arc::new(home.admit(request.headers().contains_key(header::UPGRADE)).await?);
+        let stream = opener.open().await.ok_or_else(away)?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|_| away())?;
         let held = Arc::clone(&permit);

@@ -43,7 +43,7 @@ struct Shared {
 }
 
 impl Tunnels {
-    /// Returns what opens tunnels to a node, unless the node is away or of an earlier release.
+    /// Returns what opens tunnels to a node, unless the node is away.
     pub(super) async fn to(&self, node: &Node, home: PeerId) -> Option<Opener> {
         let mut shared = self.0.lock().await;
         if shared.as_ref().is_none_or(|shared| shared.sender.is_closed()) {

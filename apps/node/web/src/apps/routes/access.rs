@@ -68,13 +68,7 @@ pub(super) async fn grant(
         denied.retain(|other| *other != target);
         grants.retain(|grant| Target::of(grant) != target);
         let write = read_only != Some(true);
-        grants.push(AppGrant {
-            kind: target.kind,
-            name: target.name,
-            id,
-            write,
-            _non_exhaustive: (),
-        });
+        grants.push(AppGrant { kind: target.kind, name: target.name, id, write });
         grants.sort_by_key(Target::of);
         Ok(())
     });
@@ -200,7 +194,7 @@ pub(super) async fn invite(
             None => record.invite(guest, write, valid_seconds)?,
         };
         let link = invite.link(&api.urls.for_visitors(&app, host(&headers))?);
-        Ok(AppInvite { link, _non_exhaustive: () })
+        Ok(AppInvite { link })
     });
     changed.await.map(Json)
 }

@@ -60,7 +60,7 @@ pub(super) async fn visitors(
     let all = aether_task::spawn_blocking(move || api.visitors.list(&instance, ""));
     let all = all.await.map_err(Problem::busy)??.into_iter().map(|(key, visitor)| {
         let user = guest_user(node, &key);
-        AppVisitor { id: user.id, name: user.name, used_bytes: visitor.used, _non_exhaustive: () }
+        AppVisitor { id: user.id, name: user.name, used_bytes: visitor.used }
     });
     Ok(Json(all.collect()))
 }

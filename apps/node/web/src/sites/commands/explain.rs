@@ -1,23 +1,21 @@
 //! `aether cdn explain`.
 
 use aether_node_api::sites::{
-    SiteEdge, SiteExplanation, SiteRule, SiteVariant,
+    SiteEdge, SiteExplanation, SiteVariant,
     rules::{SiteRuleVerdict, SiteVisit},
 };
 use aether_node_frame::terminal::{Common, Connected, Output, output};
 use reqwest::Url;
 use serde::Serialize;
 
-use super::{rule::arguments, support::lacks_route};
+use super::rule::arguments;
 use crate::sites::cli::{SiteArgs, cache::ExplainArgs};
 
 #[derive(Serialize)]
 struct Explained {
     #[serde(flatten)]
     cache: SiteExplanation,
-    /// `None` if the node runs an earlier release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rules: Option<Vec<SiteRuleVerdict>>,
+    rules: Vec<SiteRuleVerdict>,
 }
 
 pub(super) async fn run(
@@ -44,19 +42,11 @@ pub(super) async fn run(
         visit.host.clone_from(&host);
     }
     let cache = node.explain(node.client.explain_path(host.as_deref(), &visit.path).await)?;
-    let reply = node.client.explain_rules(host.as_deref(), &visit).await;
-    let rules = (!lacks_route(&reply)).then(|| node.explain(reply)).transpose()?;
+    let rules = node.explain(node.client.explain_rules(host.as_deref(), &visit).await)?;
     if common.output == Output::Json {
         return Ok(output::json(&Explained { cache, rules })?);
     }
-    let mut lines = Vec::new();
-    match (&rules, &cache.rule) {
-        (Some(rules), _) => lines.extend(rules.iter().flat_map(|rule| verdict(rule, &cache.edges))),
-        (None, Some(SiteRule { prefix, control })) => {
-            lines.push(format!("rule {prefix} {}", control.as_deref().unwrap_or_default()));
-        }
-        (None, None) => {}
-    }
+    let mut lines: Vec<_> = rules.iter().flat_map(|rule| verdict(rule, &cache.edges)).collect();
     lines.extend(cache.edges.iter().enumerate().flat_map(|(at, known)| edge(known, at == 0)));
     let lines: Vec<String> = lines.iter().map(|line| output::sanitize(line)).collect();
     Ok(output::line(&lines.join("\n"))?)

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _};
 
 use aether_node_api::{
-    client::{ClientError, Events},
+    client::Events,
     sites::{
         SiteSource,
         publishing::{SitePublish, SitePublishEvent, SitePublished},
@@ -17,8 +17,8 @@ use indicatif::{HumanBytes, ProgressBar};
 use super::print_receipt;
 use crate::sites::cli::{PublishArgs, SiteArgs};
 
-/// The name under which earlier releases pinned the published files.
-const EARLIER_PIN: &str = "site";
+/// A pin that a data folder may have on the published files, besides the edge's own.
+const STORED_PIN: &str = "site";
 /// How many of the paths that were left out are named.
 const MAX_NAMED: usize = 10;
 
@@ -39,16 +39,11 @@ pub(super) async fn publish(
     request.copies = args.copies;
     request.drop_previous = args.drop_previous;
     request.allow_empty = args.allow_empty;
-    let events = match node.client.publish_site(host, &request).await {
-        Err(ClientError::Refused(problem)) if problem.status == 404 => {
-            bail!("the node runs an earlier release, which would publish hidden files: upgrade it")
-        }
-        events => node.explain(events)?,
-    };
+    let events = node.explain(node.client.publish_site(host, &request).await)?;
     let published = follow(events).await?;
     if let Some(SiteSource::Files(old)) = before {
         // Only the node that published the old folder has this pin.
-        let _ = node.client.unpin_blob(&old, EARLIER_PIN).await;
+        let _ = node.client.unpin_blob(&old, STORED_PIN).await;
     }
     note_left_out(&published.left_out);
     if published.files == 0 {

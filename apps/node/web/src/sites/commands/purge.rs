@@ -10,7 +10,7 @@ use anyhow::ensure;
 
 use super::{
     print_receipt,
-    support::{lacks_route, note_missed, read_list},
+    support::{note_missed, read_list},
 };
 use crate::sites::cli::{
     SiteArgs,
@@ -28,7 +28,7 @@ pub(super) async fn run(common: &Common, place: &SiteArgs, args: PurgeArgs) -> a
     let mut total: Option<SitePurged> = None;
     for mut request in requests {
         request.only_host.clone_from(&args.only_host);
-        let purged = send(&node, place.host.as_deref(), request).await;
+        let purged = node.explain(node.client.purge_many(place.host.as_deref(), &request).await);
         let purged = purged.map_err(|error| match total {
             Some(_) => error.context("only the first part of the list was purged"),
             None => error,
@@ -99,23 +99,6 @@ fn requests(mut scopes: PurgeScopes, is_soft: bool) -> anyhow::Result<Vec<SitePu
         }
     }
     Ok(requests)
-}
-
-async fn send(
-    node: &Connected,
-    host: Option<&str>,
-    request: SitePurges,
-) -> anyhow::Result<SitePurged> {
-    let reply = node.client.purge_many(host, &request).await;
-    // A node of an earlier release takes one purge at a time.
-    let purges = request.into_purges();
-    let purge = match &purges[..] {
-        [purge] if lacks_route(&reply) => SitePurge::from(purge.clone()),
-        _ => return node.explain(reply),
-    };
-    let mut purged = SitePurged::from(node.explain(node.client.purge(host, &purge).await)?);
-    purged.unmatched.extend((purged.receipt.responses == 0).then_some(purge));
-    Ok(purged)
 }
 
 fn add(mut total: SitePurged, more: SitePurged) -> SitePurged {

@@ -1,15 +1,9 @@
 //! `aether cdn rule`.
 
-use aether_node_api::sites::{
-    SiteReceipt, SiteRule,
-    rules::{SiteConditions, SitePattern, SiteRuleChange},
-};
+use aether_node_api::sites::rules::{SiteConditions, SitePattern, SiteRuleChange};
 use aether_node_frame::terminal::{Common, Connected, Output, output};
 
-use super::{
-    print_receipt,
-    support::{lacks_route, note_missed},
-};
+use super::{print_receipt, support::note_missed};
 use crate::sites::cli::{
     SiteArgs,
     cache::{ConditionArgs, RuleArgs},
@@ -19,11 +13,7 @@ pub(super) async fn run(common: &Common, place: &SiteArgs, args: RuleArgs) -> an
     let node = Connected::new(common, &place.remote)?;
     let host = place.host.as_deref();
     let rule = pattern(args);
-    let reply = node.client.change_rule(host, &rule).await;
-    if lacks_route(&reply) {
-        return print_receipt(common.output, &set_on_earlier_release(&node, host, rule).await?);
-    }
-    let change = node.explain(reply)?;
+    let change = node.explain(node.client.change_rule(host, &rule).await)?;
     match common.output {
         Output::Json => output::json(&change)?,
         Output::Table => print_receipt(common.output, &change.receipt)?,
@@ -69,42 +59,18 @@ fn pattern(args: RuleArgs) -> SitePattern {
             if_client,
             unless_client,
             if_method,
-            _non_exhaustive: (),
         },
         share_private: args.share_private,
         bypass: args.bypass,
         block: args.block,
         rate: args.rate,
         fallback: args.fallback,
-        _non_exhaustive: (),
     }
-}
-
-/// Sets a rule by the routes of earlier releases, which refuse the fields that they don't know.
-async fn set_on_earlier_release(
-    node: &Connected,
-    host: Option<&str>,
-    rule: SitePattern,
-) -> anyhow::Result<SiteReceipt> {
-    let prefix = rule.pattern.clone();
-    let control = rule.control.clone();
-    let plain =
-        SitePattern { pattern: prefix.clone(), control: control.clone(), ..Default::default() };
-    node.explain(match rule == plain && !prefix.contains('*') {
-        true => node.client.set_rule(host, &SiteRule { prefix, control }).await,
-        false => node.client.set_pattern(host, &rule).await,
-    })
 }
 
 /// Says what a change has replaced and dropped, and which edges can't apply it.
 fn notes(rule: &SitePattern, change: &SiteRuleChange) -> Vec<String> {
-    let outdated = change.outdated.iter().map(|peer| {
-        format!(
-            "warning: edge {peer} runs an earlier release, which lacks a part of this rule: \
-             upgrade it"
-        )
-    });
-    let mut notes: Vec<String> = outdated.collect();
+    let mut notes = Vec::new();
     let Some(replaced) = &change.replaced else { return notes };
     let kept = actions(rule);
     if kept.is_empty() {

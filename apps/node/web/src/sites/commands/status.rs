@@ -1,8 +1,8 @@
 //! `aether cdn status`.
 
 use aether_node_api::sites::{
-    Site, SiteRule, SiteServer, SiteSource, SiteUncached,
-    edges::{SiteDetails, SiteFigures, SiteMember, SiteObstacle, SitePattern},
+    Site, SiteServer, SiteSource, SiteUncached,
+    edges::{SiteDetails, SiteFigures, SiteMember, SiteObstacle},
 };
 use aether_node_frame::terminal::{Common, Connected, Output, output};
 use indicatif::HumanBytes;
@@ -22,20 +22,7 @@ pub(super) async fn show(common: &Common, place: &SiteArgs) -> anyhow::Result<()
     let node = Connected::new(common, &place.remote)?;
     let host = place.host.as_deref();
     let mut site = node.explain(node.client.site(host).await)?;
-    // Older nodes don't provide site details, so fall back to the basic statistics.
-    let details = node.client.site_details(host).await.unwrap_or_else(|_| {
-        let figures = SiteFigures { hits: site.hits, misses: site.misses, ..Default::default() };
-        let pattern = |rule: &SiteRule| SitePattern {
-            pattern: rule.prefix.clone(),
-            control: rule.control.clone(),
-            ..Default::default()
-        };
-        SiteDetails {
-            figures,
-            patterns: site.rules.iter().map(pattern).collect(),
-            ..Default::default()
-        }
-    });
+    let details = node.explain(node.client.site_details(host).await)?;
     if common.output == Output::Json {
         return Ok(output::json(&Status { site, details })?);
     }

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use aether_node_api::{client::ClientError, problem::Problem};
 use aether_node_frame::terminal::{input::read_text, output};
 
 /// Reads the lines of a file, or of stdin for `-`, without empty ones and comments.
@@ -10,11 +9,6 @@ pub(super) fn read_list(file: &Path) -> anyhow::Result<Vec<String>> {
     let text = read_text(file)?;
     let lines = text.lines().map(str::trim);
     Ok(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(Into::into).collect())
-}
-
-/// Whether a reply may come from a node of an earlier release, which doesn't have the route.
-pub(super) const fn lacks_route<T>(reply: &Result<T, ClientError>) -> bool {
-    matches!(reply, Err(ClientError::Refused(Problem { status: 404 | 405, .. })))
 }
 
 /// Names the edges that haven't confirmed a change.

@@ -34,7 +34,6 @@ pub(super) async fn details(
         partners: edge.partners(),
         partners_with_certificates: edge.partners_with_certificates(),
         certificates: site_host(&api)?.certificates().into_iter().map(Into::into).collect(),
-        _non_exhaustive: (),
     }))
 }
 

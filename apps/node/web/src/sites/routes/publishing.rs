@@ -100,7 +100,7 @@ const fn name(event: &SitePublishEvent) -> &'static str {
     }
 }
 
-/// Restates an error with its causes, and with the command's flags.
+/// Rewrites an error with its causes, and with the command's flags.
 fn explain(error: EdgeError) -> String {
     let advice = match error {
         EdgeError::TooFewCopies { held: held @ 1.., .. } => {

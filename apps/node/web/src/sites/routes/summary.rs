@@ -40,7 +40,7 @@ fn sites(host: &SiteHost) -> Vec<Hosted> {
 
 fn summary((site, hosts): Hosted, is_first: bool) -> SiteSummary {
     let edge = site.edge();
-    let purge = |RecentPurge { id, at_ms, .. }| SiteAppliedPurge { id, at_ms, _non_exhaustive: () };
+    let purge = |RecentPurge { id, at_ms, .. }| SiteAppliedPurge { id, at_ms };
     SiteSummary {
         id: String::from_utf8_lossy(edge.host().as_bytes()).into_owned(),
         is_first,
@@ -50,6 +50,5 @@ fn summary((site, hosts): Hosted, is_first: bool) -> SiteSummary {
         roster: edge.roster().into_iter().map(Into::into).collect(),
         purges: edge.recent_purges(MAX_PURGES).into_iter().map(purge).collect(),
         waits_for: edge.needed_for(),
-        _non_exhaustive: (),
     }
 }

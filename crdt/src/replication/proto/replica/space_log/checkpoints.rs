@@ -119,7 +119,7 @@ impl<B: Base> SpaceLog<B> {
         self.enforce_access(members)?;
         if !self.store.stale().is_empty() {
             self.upkeep.allow_rebuild();
-            self.tend(now)?;
+            self.maintain(now)?;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ const MODE: Mode = Mode::Readable;
 /// The owner's next entry after one of its grants.
 fn after_grant(node: &Node, grant: Authority, change: AccessOp) -> Entry {
     let Authority::Grant(grant) = grant else { panic!("it is a grant") };
-    let Ok(parent) = node.replica.book().header(&grant);
+    let Ok(parent) = node.replica.store().header(&grant);
     after(&parent.unwrap(), OWNER, Authority::Genesis, op(change))
 }
 
@@ -114,7 +114,7 @@ fn a_feed_of_two_authorities_is_that_of_the_higher_rank_whichever_came_first() {
         });
         exchange([(4, &mut one), (5, &mut other)]);
         assert_eq!(one.replica.digest(), other.replica.digest());
-        let evidence = one.replica.book().evidence(&feed(3));
+        let evidence = one.replica.store().evidence(&feed(3));
         assert_eq!(evidence.map(|evidence| evidence.number()), Some(1));
     }
 }
@@ -130,7 +130,7 @@ fn what_a_removal_cuts_still_shows_that_its_author_forked() {
     change(&mut founder, 3, Access::Remove);
     deliver(&mut founder, 4, &[&cut]);
     assert!(founder.holds(&stays) && !founder.holds(&cut));
-    let evidence = founder.replica.book().evidence(&feed(3));
+    let evidence = founder.replica.store().evidence(&feed(3));
     assert_eq!(evidence.map(|evidence| evidence.number()), Some(2));
 }
 
@@ -141,12 +141,12 @@ fn of_a_void_feed_the_evidence_stays() {
     let by = grants(&node)[0];
     let heads = [1, 2].map(|salt| first(MODE, feed(3), 3, by, draft(salt)));
     deliver(&mut node, 3, &heads.each_ref());
-    let evidence = node.replica.book().evidence(&feed(3));
+    let evidence = node.replica.store().evidence(&feed(3));
     assert!(evidence.is_some());
     let removal = after_grant(&node, by, removed(3, &[]));
     deliver(&mut node, 2, &[&removal]);
     assert!(!heads.iter().any(|head| node.holds(head)));
-    assert_eq!(node.replica.book().evidence(&feed(3)), evidence);
+    assert_eq!(node.replica.store().evidence(&feed(3)), evidence);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn what_one_of_two_removals_pins_is_kept_and_does_not_count() {
             node.handle(due, Input::Timeout);
             node.sync(due);
         }
-        let store = node.replica.book();
+        let store = node.replica.store();
         let Ok(alive) = map::find(&Collection::new(Kind::Map, "all"), b"k", store.rows());
         let Ok(last) = alive.last(store.rows(), store.catalog());
         last.map(|value| u64::from_be_bytes(value.try_into().unwrap()))
@@ -187,7 +187,7 @@ fn own_entries_that_come_back_are_announced_and_set_aside_no_more() {
     let own = write(&mut node).unwrap();
     deliver(&mut node, 2, &[&first(MODE, feed(2), 2, admin, op(removed(3, &[])))]);
     let is_set_aside = |node: &Node| {
-        let Ok(staged) = node.replica.book().staged(&own);
+        let Ok(staged) = node.replica.store().staged(&own);
         staged.is_some()
     };
     assert!(!has(&node, &own) && is_set_aside(&node));

@@ -64,7 +64,7 @@ impl Scene {
     /// The founder's removal of the writer, which pins these tips.
     fn removal(&self, pins: &[&Entry]) -> Entry {
         let Authority::Grant(last) = self.by else { panic!("it is a grant") };
-        let Ok(last) = self.founder.replica.book().header(&last);
+        let Ok(last) = self.founder.replica.store().header(&last);
         after(&last.unwrap(), OWNER, Authority::Genesis, op(removed(LIAR, pins)))
     }
 }
@@ -179,7 +179,7 @@ fn what_is_staged_of_a_chain_goes_when_nobody_awaits_it() {
     chain_requests(&mut node, &tip);
     assert_eq!(replies_to(&mut node, 1, &tip), [ack(1, &[])]);
     let is_staged = |node: &Node| {
-        let Ok(staged) = node.replica.book().staged(&id(&tip));
+        let Ok(staged) = node.replica.store().staged(&id(&tip));
         staged.is_some()
     };
     assert!(is_staged(&node));

@@ -42,7 +42,7 @@ fn what_is_written_once_the_clock_is_right_goes_its_own_way() {
     let new = node.own.unwrap();
     assert_eq!(sent, [(1, new)], "what nobody would take isn't sent");
     assert_eq!(new.number, 1);
-    let Ok(header) = node.replica.book().header(&new);
+    let Ok(header) = node.replica.store().header(&new);
     let header = header.unwrap();
     assert!(header.time().is_due(WALL) && header.frontier().is_empty());
     assert!(header.feed() != early.feed);
@@ -84,7 +84,7 @@ fn a_liar_who_was_believed_while_the_clock_was_ahead_holds_up_nothing() {
     // The node removes the Byzantine author's value without citing its entry.
     let edit = Edit::new(Collection::new(Kind::Map, "all"), *b"k", Action::Remove).unwrap();
     node.handle(NOW, Input::Edit { token: 1, edits: vec![edit] });
-    let Ok(header) = node.replica.book().header(&node.own.unwrap());
+    let Ok(header) = node.replica.store().header(&node.own.unwrap());
     assert_eq!(header.unwrap().frontier(), []);
 }
 

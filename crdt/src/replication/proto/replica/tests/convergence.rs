@@ -12,7 +12,7 @@ fn put(key: &str, bytes: usize) -> Edit {
 }
 
 fn keys(node: &Node) -> usize {
-    let store = node.replica.book();
+    let store = node.replica.store();
     let all = Collection::new(Kind::Map, "all");
     map::scan(&all, map::Keys::All, store.rows()).count()
 }
@@ -88,7 +88,7 @@ fn what_is_removed_is_cited() {
     let edits = vec![Edit::new(Collection::new(Kind::Map, "all"), *b"k", Action::Remove).unwrap()];
     node.handle(NOW, Input::Edit { token: 1, edits });
     assert_eq!(keys(&node), 0);
-    let Ok(header) = node.replica.book().header(&node.own.unwrap());
+    let Ok(header) = node.replica.store().header(&node.own.unwrap());
     assert_eq!(header.unwrap().frontier(), [theirs.header().id()]);
 }
 
@@ -151,7 +151,7 @@ impl Net {
             self.nodes.iter_mut().map(|(_, node)| node.replica.digest()).collect();
         assert_eq!(digests.len(), 1);
         let states = self.nodes.iter().map(|(_, node)| {
-            let store = node.replica.book();
+            let store = node.replica.store();
             let Ok(hash) = map::state_hash(store.rows(), store.catalog());
             hash
         });

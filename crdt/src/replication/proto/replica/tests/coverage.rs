@@ -42,7 +42,7 @@ fn an_equal_digest_and_rows_say_what_a_peer_holds() {
 
     node.handle(NOW, Input::Connected { peer: peer(2), opens: false });
     node.say(NOW, 2, &hello(true, digest(&[])));
-    let Ok(header) = node.replica.book().header(&second);
+    let Ok(header) = node.replica.store().header(&second);
     let first = header.unwrap().parent().unwrap();
     node.say(NOW, 2, &rows(true, &[row(first.feed, &[(1, first.hash)])]));
     assert!(node.replica.is_held_by(&peer(2), &first));

@@ -19,14 +19,14 @@ fn put(node: &mut Node, now: Time, key: &str, byte: u8) {
 
 fn get(node: &Node, key: &str) -> Option<Vec<u8>> {
     let all = Collection::new(Kind::Map, "all");
-    let (rows, feeds) = (node.replica.book().rows(), node.replica.book().catalog());
+    let (rows, feeds) = (node.replica.store().rows(), node.replica.store().catalog());
     let Ok(found) = map::get(&all, key.as_bytes(), rows, feeds);
     found.first().map(|element| element.value.clone())
 }
 
 /// Counts the stored payloads.
 fn payloads(node: &Node) -> usize {
-    let store = node.replica.book();
+    let store = node.replica.store();
     let order = store.order(Position::ZERO).map(|row| {
         let Ok((_, local, tip)) = row;
         let Ok(entry) = store.entry(local, tip);
@@ -54,7 +54,7 @@ pub(super) fn discard(
     now: Time,
     runs: Option<BTreeMap<FeedId, Vec<Run>>>,
 ) -> Vec<Output> {
-    let Ok(found) = compact::find(node.replica.book(), |_, _| {});
+    let Ok(found) = compact::find(node.replica.store(), |_, _| {});
     let runs = runs.unwrap_or(found.runs);
     let mut outputs = node.handle(now, Input::Discard { token: 7, runs });
     outputs.extend(node.sync(now));
@@ -192,7 +192,7 @@ fn what_is_alive_is_left_for_ten_minutes_and_goes_then_everywhere() {
     exchange([(FOUNDER, &mut founder), (WRITER, &mut writer)]);
     run_timeouts(&mut writer, NOW + seconds(600));
     let hash = |node: &Node| {
-        let Ok(hash) = map::state_hash(node.replica.book().rows(), node.replica.book().catalog());
+        let Ok(hash) = map::state_hash(node.replica.store().rows(), node.replica.store().catalog());
         hash
     };
     assert_eq!(hash(&founder), hash(&writer));

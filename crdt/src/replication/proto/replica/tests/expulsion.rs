@@ -173,7 +173,7 @@ fn a_liar_cannot_stop_writes() {
     change(&mut founder, ME, Access::Remove);
     change(&mut founder, ME, Access::Grant(Role::Writer));
     meet(&mut founder, &mut me);
-    let history = founder.replica.book().operations();
+    let history = founder.replica.store().operations();
     let mut lies: Vec<Vec<u8>> = history.map(|header| header.unwrap().encode()).collect();
     let own_grant = AccessOp::Grant { member: peer(LIAR), role: Role::Admin, over: Vec::new() };
     let own_grant = first(Mode::Granted, feed(9), 9, Authority::Genesis, op(own_grant));

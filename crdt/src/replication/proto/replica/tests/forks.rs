@@ -49,7 +49,7 @@ fn evidence_is_two_authentic_headers_of_one_place() {
         node.say(NOW, 1, &offer(1, &heads[0]));
         node.sync(NOW);
         assert_eq!(node.say(NOW, 1, &message), closed(1, fault), "{what}");
-        assert_eq!(node.replica.book().evidence(&feed(3)), None, "{what}");
+        assert_eq!(node.replica.store().evidence(&feed(3)), None, "{what}");
     }
     // Evidence for an unknown feed is ignored.
     let mut node = Node::new();
@@ -81,7 +81,7 @@ fn a_withheld_entry_that_loses_is_evidence() {
     let [first, second] = [&heads[1], &heads[2]].map(|entry| entry.header().encode().into());
     node.say(NOW, 1, &Message::Evidence { first, second });
     node.sync(NOW);
-    assert_eq!(node.replica.book().evidence(&feed(3)).unwrap().number(), 1);
+    assert_eq!(node.replica.store().evidence(&feed(3)).unwrap().number(), 1);
 }
 
 /// Offers branches, largest first, and returns which were accepted.
@@ -130,13 +130,13 @@ fn collections_are_made_anew_at_once_and_then_ever_less_often() {
         node.connect(now, from);
         let mut n = 0;
         branches(&mut node, now, from, &mut n, pair);
-        if node.replica.book().stale().is_empty() {
+        if node.replica.store().stale().is_empty() {
             continue;
         }
         let due = node.replica.log.due().unwrap().max(now);
         waited.push(due.since(now).as_secs());
         node.handle(due, Input::Timeout);
-        assert!(node.replica.book().stale().is_empty());
+        assert!(node.replica.store().stale().is_empty());
         node.sync(due);
         now = due;
     }

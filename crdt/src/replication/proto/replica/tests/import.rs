@@ -103,7 +103,7 @@ fn forks_are_exported_with_their_evidence_before_what_they_excuse() {
     let places = [place(&citing), place(&above), place(&later)];
     assert!(places.is_sorted() && evidence < places[0], "{places:?} {evidence:?}");
     let other = restored(&mut node);
-    assert_eq!(other.replica.book().evidence(&feed(3)), node.replica.book().evidence(&feed(3)));
+    assert_eq!(other.replica.store().evidence(&feed(3)), node.replica.store().evidence(&feed(3)));
 }
 
 /// Returns the archive records in which an owner removes author 3. The owner has the entries

@@ -206,14 +206,14 @@ fn every_write_arrives_and_starts_use_nothing_up() {
     meet_all(&mut devices);
     for device in &mut devices {
         let replica = &device.node.replica;
-        let rows = replica.book().rows();
+        let rows = replica.store().rows();
         let count = |seed| counter::value(&all(Kind::Counter), &[seed], rows).unwrap();
         assert_eq!((1..=3).map(count).sum::<i128>(), i128::from(written));
         for key in 0..written {
             assert_eq!(map::find(&all(Kind::Set), &key.to_be_bytes(), rows).unwrap().len(), 1);
         }
         assert!(replica.rows().values().all(|row| row.evidence().is_none()), "a feed is forked");
-        let feeds = [1, 2, 3].map(|seed| replica.book().catalog().of(&peer(seed)).count());
+        let feeds = [1, 2, 3].map(|seed| replica.store().catalog().of(&peer(seed)).count());
         let (reads, size) = device.cost_of_start();
         println!("{written} writes, {feeds:?} feeds; a start reads {reads} rows, size {size}");
         assert_eq!(feeds, [1 + usize::from(DOUBTS_LEFT), 1 + restores, 1]);

@@ -100,7 +100,7 @@ fn check(limit: Limit) {
             let mut node = member(Mode::Private, 1, true);
             change(&mut node, 1, Access::Grant(Role::Admin));
             node.replica.keep_for_others();
-            let size = node.replica.book().size();
+            let size = node.replica.store().size();
             for (quota, warnings) in [(2 * size, 0), (size + 1, 1)] {
                 node.replica.set_keeper_quota(quota);
                 assert_eq!(near(&node), vec![limit; warnings]);
@@ -161,7 +161,7 @@ fn write_each_kind(node: &mut Node, editor: &mut AutoCommit, name: &str) {
 
 /// Returns the map's only value, the counter, and the number of keys in the document.
 fn read_each_kind(node: &Node) -> (Vec<u8>, i128, usize) {
-    let rows = node.replica.book().rows();
+    let rows = node.replica.store().rows();
     let alive = map::find(&Collection::new(Kind::Map, "all"), b"k", rows).unwrap();
     assert_eq!(alive.len(), 1);
     let mut document = AutoCommit::new();
@@ -171,7 +171,7 @@ fn read_each_kind(node: &Node) -> (Vec<u8>, i128, usize) {
             document.load_incremental(chunk).unwrap();
         }
     }
-    let value = alive.last(rows, node.replica.book().catalog()).unwrap().unwrap();
+    let value = alive.last(rows, node.replica.store().catalog()).unwrap().unwrap();
     let count = counter::value(&Collection::new(Kind::Counter, "all"), b"k", rows).unwrap();
     (value, count, document.length(ROOT))
 }

@@ -94,13 +94,13 @@ fn refusal(outputs: &[Output]) -> Option<WriteError> {
 }
 
 pub(super) fn has(node: &Node, id: &EntryId) -> bool {
-    let Ok(position) = node.replica.book().position(id);
+    let Ok(position) = node.replica.store().position(id);
     position.is_some()
 }
 
 /// The grants that a replica holds, in order within each feed.
 pub(super) fn grants(node: &Node) -> Vec<Authority> {
-    let operations = node.replica.book().operations().map(|header| header.unwrap());
+    let operations = node.replica.store().operations().map(|header| header.unwrap());
     let grants =
         operations.filter(|header| matches!(header.access(), Some(AccessOp::Grant { .. })));
     grants.map(|header| Authority::Grant(header.id())).collect()
@@ -244,7 +244,7 @@ fn a_chain_is_not_asked_for_that_only_a_removal_from_below_pins() {
     for seed in [2, 3] {
         change(&mut founder, seed, Access::Grant(Role::Admin));
     }
-    let operations = founder.replica.book().operations();
+    let operations = founder.replica.store().operations();
     let granted = operations.map(Result::unwrap).last().unwrap();
     exchange([(1, &mut founder), (2, &mut removed)]);
     let first = write(&mut removed).unwrap();

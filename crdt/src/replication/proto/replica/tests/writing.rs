@@ -135,10 +135,10 @@ fn an_own_entry_that_comes_from_a_peer_ends_the_feed() {
     let mut node = reopened(copy, Some(own));
     node.connect(NOW, 1);
     let lacked = |n| {
-        let local = old.replica.book().catalog().local(&own.feed).unwrap();
+        let local = old.replica.store().catalog().local(&own.feed).unwrap();
         let Ok(mut all) =
-            old.replica.book().order(Position::ZERO).skip(n).collect::<Result<Vec<_>, _>>();
-        let Ok(entry) = old.replica.book().entry(local, all.remove(0).2);
+            old.replica.store().order(Position::ZERO).skip(n).collect::<Result<Vec<_>, _>>();
+        let Ok(entry) = old.replica.store().entry(local, all.remove(0).2);
         entry.unwrap()
     };
     assert_eq!(node.say(NOW, 1, &offer(1, &lacked(2))), [outrun(&own)]);
@@ -146,7 +146,7 @@ fn an_own_entry_that_comes_from_a_peer_ends_the_feed() {
     node.sync(NOW);
     node.write(NOW, 1);
     assert_ne!(node.own.unwrap().feed, own.feed);
-    assert_eq!(node.replica.book().evidence(&own.feed), None, "nothing is forked");
+    assert_eq!(node.replica.store().evidence(&own.feed), None, "nothing is forked");
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn nodes_are_bounded_and_an_unknown_newcomer_is_left_out() {
     assert_eq!(f.faults(), [], "no signature is checked in vain");
     f.announces(3, 2, &[instance("store", 2)]);
     assert_eq!(f.live("store").len(), 2, "the known go on");
-    f.handle(Event::MemberLeft { peer: peer(2), farewell: false });
+    f.handle(Event::MemberLeft { peer: peer(2), is_graceful: false });
     f.announces(4, 2, &[instance("store", 1)]);
     assert!(f.is_live(4), "there is room again");
 }
@@ -64,7 +64,7 @@ fn remembered_gone_are_bounded_and_the_oldest_is_forgotten() {
     let mut f = Fixture::new(Config { max_gone: 2, ..Config::default() });
     for n in [2, 3, 4] {
         f.announces(n, 1, &[instance("store", 1)]);
-        f.handle(Event::MemberLeft { peer: peer(n), farewell: false });
+        f.handle(Event::MemberLeft { peer: peer(n), is_graceful: false });
         f.pass_ms(1);
     }
     assert_eq!(f.directory.gone(), 2);
@@ -72,7 +72,7 @@ fn remembered_gone_are_bounded_and_the_oldest_is_forgotten() {
         f.announces(n, 1, &[instance("store", 1)]);
     }
     assert_eq!(f.live("store"), [(peer(2), 1)]);
-    f.handle(Event::MemberLeft { peer: peer(77), farewell: true });
+    f.handle(Event::MemberLeft { peer: peer(77), is_graceful: true });
     assert_eq!(f.directory.gone(), 2, "of that one nothing was known");
 }
 
@@ -106,7 +106,7 @@ fn event(f: &Fixture, (kind, n, number): (u8, u8, u8)) -> Event {
         1 => Event::End { service: service(), id },
         2 => Event::Drain,
         3 => Event::Member { peer: peer(n), life: id },
-        4 => Event::MemberLeft { peer: peer(n), farewell: number % 2 == 0 },
+        4 => Event::MemberLeft { peer: peer(n), is_graceful: number % 2 == 0 },
         5 => Event::Connected { peer: peer(n) },
         6 => Event::Disconnected { peer: peer(n) },
         7 => Event::Look { service: service() },

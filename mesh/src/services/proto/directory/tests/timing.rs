@@ -225,7 +225,7 @@ fn refreshes_are_frequent_again_once_the_mesh_is_small() {
     while f.announced().is_empty() {
         f.pass_ms(1000);
     }
-    f.handle(Event::MemberLeft { peer: peer(2), farewell: true });
+    f.handle(Event::MemberLeft { peer: peer(2), is_graceful: true });
     f.advance(2 * Config::default().refresh);
     assert!(!f.announced().is_empty());
 }

@@ -58,9 +58,7 @@ fn the_format_is_detected_in_every_encoding() {
     ] {
         let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let marked = ["\u{feff}", text].concat();
-        for bytes in
-            [text.as_bytes(), marked.as_bytes(), &wide, &[&b"\xff\xfe"[..], &wide].concat()]
-        {
+        for bytes in [text.as_bytes(), marked.as_bytes(), &[&b"\xff\xfe"[..], &wide].concat()] {
             let (found, _) = read(bytes, None, false, &Columns::default()).unwrap();
             assert_eq!(found, expected, "{text:?}");
         }

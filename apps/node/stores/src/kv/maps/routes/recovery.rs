@@ -136,7 +136,6 @@ pub(super) async fn recover(
             has_new_ticket: recovery.needs_new_ticket,
             recovered: recovery.recovered.iter().map(|(number, _)| *number).collect(),
             emptied: recovery.emptied,
-            _non_exhaustive: (),
         }))
     };
     api.maps.change(recover).await

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Prints the omissions that a check has reported, and fails unless each is allowed by name:
 #
-#   testnet/checks/review.sh OMISSIONS-FILE
+#   testkit/checks/review.sh OMISSIONS-FILE
 #
 # allowed.txt has the names that are allowed everywhere. ALLOWED_OMISSIONS adds names for one
 # machine, with blanks between them.
 set -euo pipefail
-file=${1:?usage: testnet/checks/review.sh OMISSIONS-FILE}
+file=${1:?usage: testkit/checks/review.sh OMISSIONS-FILE}
 allowed=" $(sed 's/#.*//' "$(dirname "$0")/allowed.txt") ${ALLOWED_OMISSIONS-} "
 allowed=${allowed//$'\n'/ }
 omissions=$(sort --unique <"$file")

@@ -1,4 +1,4 @@
-//! Restated values, and the check for writes that they must yield to. See
+//! Rewritten values, and the check for writes that they must yield to. See
 //! [`compact`](crate::proto::compact) for the rules.
 //!
 //! | first byte | rest of the key | value |
@@ -29,59 +29,59 @@ pub(super) fn origin_row(at: Position) -> Vec<u8> {
 
 /// Whether any of a key's values was written by another entry first.
 #[cfg(feature = "net")]
-pub(crate) fn has_restated<B: crate::log::proto::rows::Base>(
+pub(crate) fn has_rewritten<B: crate::log::proto::rows::Base>(
     rows: &B,
     alive: &map::Alive,
 ) -> Result<bool, B::Error> {
     alive.positions().try_fold(false, |has, at| Ok(has || rows.get(&origin_row(at))?.is_some()))
 }
 
-/// The progress of checking entries against restated values.
+/// The progress of checking entries against rewritten values.
 #[derive(Clone, Debug)]
-pub(super) struct Restated {
+pub(super) struct Rewritten {
     /// The position up to which entries are checked, if later ones have to be.
     checked: Option<Position>,
 }
 
-impl Restated {
+impl Rewritten {
     pub(super) fn read<R: Rows>(rows: &R) -> Result<Self, R::Error> {
         Ok(Self { checked: rows.get(&CHECKED)?.map(|value| layout::read_header(&value).0) })
     }
 }
 
 /// That progress with its rows.
-pub(crate) struct RestatedMut<'a, R> {
-    state: &'a mut Restated,
+pub(crate) struct RewrittenMut<'a, R> {
+    state: &'a mut Rewritten,
     rows: &'a mut R,
     catalog: &'a Catalog,
     own: &'a BTreeSet<PublicKey>,
     last: Position,
 }
 
-/// Whether the feed `own` can restate one of a key's elements, so that all reads stay the same.
-fn can_restate(kind: Kind, element: &Element, all: &[Element], own: &FeedId) -> bool {
+/// Whether the feed `own` can rewrite one of a key's elements, so that all reads stay the same.
+fn can_rewrite(kind: Kind, element: &Element, all: &[Element], own: &FeedId) -> bool {
     let replaces_another = all.iter().any(|other| other != element && other.entry.feed == *own);
     let wins = all.last().is_some_and(|last| last.value == element.value);
     !replaces_another && if kind == Kind::Counter { element.entry.feed == *own } else { wins }
 }
 
 impl<R: Rows> EntryStore<R> {
-    pub(crate) const fn restated_mut(&mut self) -> RestatedMut<'_, R> {
-        let Self { restated, rows, catalog, own, last, .. } = self;
-        RestatedMut { state: restated, rows, catalog, own, last: *last }
+    pub(crate) const fn rewritten_mut(&mut self) -> RewrittenMut<'_, R> {
+        let Self { rewritten, rows, catalog, own, last, .. } = self;
+        RewrittenMut { state: rewritten, rows, catalog, own, last: *last }
     }
 
-    /// Whether [`check_next`](RestatedMut::check_next) has work. It waits for rebuilds.
+    /// Whether [`check_next`](RewrittenMut::check_next) has work. It waits for rebuilds.
     pub(crate) fn has_entries_to_check(&self) -> bool {
-        self.restated.checked.is_some_and(|checked| checked < self.last) && self.stale.is_empty()
+        self.rewritten.checked.is_some_and(|checked| checked < self.last) && self.stale.is_empty()
     }
 
-    /// Drafts the entries of the feed `own` that restate all live values of an entry, or none.
-    pub(crate) fn restatement(&self, id: &EntryId, own: &FeedId) -> Result<Vec<Draft>, R::Error> {
+    /// Drafts the entries of the feed `own` that rewrite all live values of an entry, or none.
+    pub(crate) fn rewrite(&self, id: &EntryId, own: &FeedId) -> Result<Vec<Draft>, R::Error> {
         let Some(local) = self.local(&id.feed) else { return Ok(Vec::new()) };
         let Some(entry) = self.entry(local, super::tip(id))? else { return Ok(Vec::new()) };
         let origin = Origin::after(Origin::of(&entry), id, entry.header().time());
-        // A replica may drop a value before its restatement arrives, and would then free the file.
+        // A replica may drop a value before its rewrite arrives, and would then free the file.
         let attachments = Collection::new(Kind::Map, "aether attachments");
         let mut drafts: Vec<Draft> = Vec::new();
         for (dot, collection, op) in super::map_ops(&entry) {
@@ -89,7 +89,7 @@ impl<R: Rows> EntryStore<R> {
             let Some(element) = all.iter().find(|element| element.dot() == dot) else { continue };
             if [attachments, *KEPT_FILES].contains(collection)
                 || self.stale.contains(collection)
-                || !can_restate(collection.kind(), element, &all, own)
+                || !can_rewrite(collection.kind(), element, &all, own)
             {
                 return Ok(Vec::new());
             }
@@ -109,7 +109,7 @@ impl<R: Rows> EntryStore<R> {
     }
 }
 
-impl<R: Rows> RestatedMut<'_, R> {
+impl<R: Rows> RewrittenMut<'_, R> {
     /// Notes the origin of the entry at a position. All entries are then checked anew, even if
     /// this node is its author: a restored node may have forgotten writing it.
     pub(super) fn note_origin(&mut self, entry: &Entry, at: Position) -> Result<(), R::Error> {
@@ -170,7 +170,7 @@ impl<R: Rows> RestatedMut<'_, R> {
         Ok(super::entry(self.rows, local, tip)?.filter(|entry| Origin::of(entry).is_none()))
     }
 
-    /// Returns the operations that remove the restated values which yield to an entry.
+    /// Returns the operations that remove the rewritten values which yield to an entry.
     pub(crate) fn withdrawals(
         &self,
         entry: &Entry,
@@ -178,7 +178,7 @@ impl<R: Rows> RestatedMut<'_, R> {
         let id = entry.header().id();
         let mut ops = Vec::new();
         for (dot, collection, op) in super::map_ops(entry) {
-            let all = self.elements_if_restated(collection, op.key())?;
+            let all = self.elements_if_rewritten(collection, op.key())?;
             let has_winner = matches!(collection.kind(), Kind::Map | Kind::Register);
             let rival = all.iter().find(|element| has_winner && element.dot() == dot);
             for element in &all {
@@ -197,8 +197,8 @@ impl<R: Rows> RestatedMut<'_, R> {
         Ok(ops)
     }
 
-    /// Returns a key's elements if any of them is restated. Otherwise no value is read.
-    fn elements_if_restated(
+    /// Returns a key's elements if any of them is rewritten. Otherwise no value is read.
+    fn elements_if_rewritten(
         &self,
         collection: &Collection,
         key: &[u8],

@@ -1,4 +1,4 @@
-//! Compactions that restate values, compared with the same histories without compactions.
+//! Compactions that rewrite values, compared with the same histories without compactions.
 
 use rand::RngExt as _;
 
@@ -81,28 +81,28 @@ impl World {
         self.tick();
     }
 
-    /// Runs the first half of a compaction. Returns the number of entries that it restates.
-    fn restate(&mut self) -> usize {
+    /// Runs the first half of a compaction. Returns the number of entries that it rewrites.
+    fn rewrite(&mut self) -> usize {
         self.tick();
         let owner = &mut self.nodes[0];
         let own = owner.replica.own_feed(NOW);
-        let Ok(plan) = compact::plan(owner.replica.book(), Some(&own), |_, _| {});
+        let Ok(plan) = compact::plan(owner.replica.store(), Some(&own), |_, _| {});
         let entries: Vec<_> = plan.mixed.iter().map(|(entry, _)| *entry).collect();
-        owner.replica.restate(NOW, 8, &entries);
+        owner.replica.rewrite(NOW, 8, &entries);
         owner.handle(NOW, Input::Timeout);
         owner.sync(NOW);
         entries.len()
     }
 
     fn compact(&mut self) -> usize {
-        let restated = self.restate();
+        let rewritten = self.rewrite();
         discard(&mut self.nodes[0], NOW, None);
         run_timeouts(&mut self.nodes[0], NOW);
-        restated
+        rewritten
     }
 
     fn read(&self, node: usize, kind: Kind, key: u8) -> Option<Vec<u8>> {
-        let store = self.nodes[node].replica.book();
+        let store = self.nodes[node].replica.store();
         let Ok(alive) = map::find(&Collection::new(kind, "all"), &[key], store.rows());
         let Ok(last) = alive.last(store.rows(), store.catalog());
         if kind == Kind::Counter {
@@ -114,7 +114,7 @@ impl World {
 
     fn stores(&self, bytes: &[u8]) -> bool {
         let mut rows =
-            self.nodes.iter().flat_map(|node| node.replica.book().rows().base().values());
+            self.nodes.iter().flat_map(|node| node.replica.store().rows().base().values());
         rows.any(|row| row.windows(bytes.len()).any(|part| part == bytes))
     }
 }
@@ -134,7 +134,7 @@ fn random_edit(rng: &mut ChaCha12Rng, step: u64) -> Edit {
 #[test]
 fn histories_end_with_the_same_values_with_and_without_compactions() {
     let seeds = std::env::var("AETHER_SEEDS").map_or(12, |seeds| seeds.parse().unwrap());
-    let mut restated = 0;
+    let mut rewritten = 0;
     for seed in 0..seeds {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let mut worlds = [World::new(), World::new()];
@@ -152,10 +152,10 @@ fn histories_end_with_the_same_values_with_and_without_compactions() {
                 5..8 if node == 1 && !devices_meet => {}
                 5..8 => worlds.iter_mut().for_each(|world| world.meet(node, (node + 1) % 3)),
                 8 => {
-                    restated += worlds[0].restate();
+                    rewritten += worlds[0].rewrite();
                     worlds.iter_mut().for_each(|world| world.restart(node, false));
                 }
-                _ => restated += worlds[0].compact(),
+                _ => rewritten += worlds[0].compact(),
             }
         }
         worlds.iter_mut().for_each(World::settle);
@@ -163,7 +163,7 @@ fn histories_end_with_the_same_values_with_and_without_compactions() {
         {
             let [found, expected] = worlds.each_ref().map(|world| world.read(0, kind, key));
             assert!([1, 2].iter().all(|node| worlds[0].read(*node, kind, key) == found), "{seed}");
-            // A restated value that has lost a conflict doesn't return when the winner is removed.
+            // A rewritten value that has lost a conflict doesn't return when the winner is removed.
             let had_lost =
                 devices_meet && kind == Kind::Map && expected.as_ref() < latest.get(&key);
             assert!(
@@ -172,7 +172,7 @@ fn histories_end_with_the_same_values_with_and_without_compactions() {
             );
         }
     }
-    assert!(restated as u64 > seeds, "only {restated} entries were restated");
+    assert!(rewritten as u64 > seeds, "only {rewritten} entries were rewritten");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn an_unseen_write_prevails_at_its_author_and_at_the_owner_and_dead_values_leave
 }
 
 #[test]
-fn a_restored_owner_withdraws_whether_it_has_forgotten_the_restatement_or_the_removal() {
+fn a_restored_owner_withdraws_whether_it_has_forgotten_the_rewrite_or_the_removal() {
     let compact = |world: &mut World| assert_eq!(world.compact(), 1);
     let delete = |world: &mut World| world.write(0, &[remove(0)]);
     let orders: [[fn(&mut World); 2]; 2] = [[compact, delete], [delete, compact]];

@@ -28,7 +28,7 @@ use std::{collections::BTreeMap, time::Duration};
 use aether_core::{Hash, Time};
 
 use super::{
-    clock::WallClock, regranting::keep_own_feeds, restating::Withdrawals, signers::Signers,
+    clock::WallClock, regranting::keep_own_feeds, rewriting::Withdrawals, signers::Signers,
     space_log::SpaceLog, writer::Writer,
 };
 use crate::log::proto::{
@@ -48,7 +48,7 @@ const OFFER_LIFETIME: Duration = Duration::from_secs(600);
 
 /// A replica's progress with repairs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Carrying {
+pub(super) struct Preserving {
     next_check: Option<Time>,
     offers_expire: Option<Time>,
     maps: overwriting::MapRepairs,
@@ -61,10 +61,10 @@ pub(super) struct Carrying {
     removals: expelling::RepeatedRemovals,
 }
 
-impl Carrying {
+impl Preserving {
     /// Makes the repairs that an input calls for. Returns whether peers are to be sent spares, for
     /// a repair that this node can't write.
-    pub(super) fn carry<B: Base>(
+    pub(super) fn repair<B: Base>(
         &mut self,
         writer: &mut Writer<'_, B>,
         withdrawals: &mut Withdrawals,

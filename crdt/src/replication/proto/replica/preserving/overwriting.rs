@@ -11,7 +11,7 @@ use crate::{
         rows::Base,
         store::{Revoked, has_proof},
     },
-    replication::proto::replica::{restating::Withdrawals, space_log::SpaceLog, writer::Writer},
+    replication::proto::replica::{rewriting::Withdrawals, space_log::SpaceLog, writer::Writer},
 };
 
 /// The pause after a search, for each entry and operation that it read. Peers can cause searches.

@@ -1,4 +1,4 @@
-//! Restating values for a [compaction](crate::proto::compact), and withdrawing them again.
+//! Rewriting values for a [compaction](crate::proto::compact), and withdrawing them again.
 
 use std::time::Duration;
 
@@ -14,23 +14,23 @@ use crate::log::proto::{id::EntryId, rows::Base, space::Role};
 /// The pause after an owner's node has failed to write a withdrawal.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Restates the values of these entries that are still live. Returns the last entry written.
+/// Rewrites the values of these entries that are still live. Returns the last entry written.
 #[cfg(any(feature = "net", test))]
-pub(super) fn restate<B: Base>(
+pub(super) fn rewrite<B: Base>(
     writer: &mut Writer<'_, B>,
     entries: &[EntryId],
 ) -> Result<Option<EntryId>, Abort<B::Error>> {
     let mut last = None;
     for id in entries {
         let own = writer.own_feed();
-        for draft in writer.store().restatement(id, &own)? {
+        for draft in writer.store().rewrite(id, &own)? {
             last = Some(writer.write(draft, &[id.feed])?);
         }
     }
     Ok(last)
 }
 
-/// A replica's progress with withdrawing restated values.
+/// A replica's progress with withdrawing rewritten values.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Withdrawals {
     /// When a withdrawal that was refused is tried again.
@@ -45,7 +45,7 @@ impl Withdrawals {
         log.store().has_entries_to_check().then_some(self.retry.unwrap_or(Time::ZERO))
     }
 
-    /// Checks a batch of entries, and removes the restated values that yield to them. Returns
+    /// Checks a batch of entries, and removes the rewritten values that yield to them. Returns
     /// `false` if a removal can't be written, and has to be tried again.
     pub(super) fn withdraw_some<B: Base>(
         &mut self,
@@ -59,16 +59,16 @@ impl Withdrawals {
         let mut visited = 0;
         while visited < BUDGET && writer.store().has_entries_to_check() {
             visited += 1;
-            let mut restated = writer.store_mut().restated_mut();
-            let before = restated.checked();
-            let Some(entry) = restated.check_next(checks_all)? else { continue };
+            let mut rewritten = writer.store_mut().rewritten_mut();
+            let before = rewritten.checked();
+            let Some(entry) = rewritten.check_next(checks_all)? else { continue };
             visited += entry.plain().ops().count();
-            let ops = restated.withdrawals(&entry)?;
+            let ops = rewritten.withdrawals(&entry)?;
             let is_done =
                 ops.is_empty() || (!writer.role.is_expelled() && self.withdraw(writer, ops)?);
             // Any other node that can't write leaves this to the owner's.
             if !is_done && checks_all {
-                writer.store_mut().restated_mut().check_after(before)?;
+                writer.store_mut().rewritten_mut().check_after(before)?;
                 self.retry = Some(writer.now + RETRY_INTERVAL);
                 return Ok(false);
             }
@@ -76,7 +76,7 @@ impl Withdrawals {
         Ok(true)
     }
 
-    /// Checks all entries before a discard, since a removal may be all that tells that a restated
+    /// Checks all entries before a discard, since a removal may be all that tells that a rewritten
     /// value is outdated.
     pub(super) fn finish<B: Base>(
         &mut self,

@@ -1,7 +1,5 @@
 //! API types for pipelines. Times are in milliseconds since 1970.
 
-mod client;
-
 use aether_jobs::{
     Map,
     pipelines::{self, Counts, Output, PartStatus, PipelineStatus},
@@ -13,7 +11,7 @@ use utoipa::ToSchema;
 
 /// A pipeline and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Pipeline {
+pub(super) struct Pipeline {
     /// The pipeline's name.
     pub name: String,
     /// The key that signed it.
@@ -38,15 +36,12 @@ pub struct Pipeline {
     pub counts: PipelineCounts,
     /// The parts, each of which reads some of the subjects.
     pub parts: Vec<PipelinePart>,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// One part of a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
-pub struct PipelinePart {
+pub(super) struct PipelinePart {
     /// `running`, `waiting` for a member, `failing` and being retried, or `stopped` for good.
     pub state: String,
     /// Why the part isn't running.
@@ -69,7 +64,7 @@ pub struct PipelinePart {
 
 /// What has become of the events. Always `read = counted + filtered + rejected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PipelineCounts {
+pub(super) struct PipelineCounts {
     /// The lines of the source or, with a map, those that the map printed.
     pub read: u64,
     /// Events that went into windows or, without windows, became results.
@@ -90,25 +85,19 @@ pub struct PipelineCounts {
     pub results: u64,
     /// Messages of any subject that left the source's stream before they were read.
     pub missed_messages: u64,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// What a pipeline's signature covers besides its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PipelineDraft {
+pub(super) struct PipelineDraft {
     /// An id that only this node accepts, once.
     pub id: String,
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub _non_exhaustive: (),
 }
 
 /// A pipeline to create.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct NewPipeline {
+pub(super) struct NewPipeline {
     /// The bytes of a `SignedPipeline` of the crate `aether-jobs`, in base64.
     pub signed: String,
 }
@@ -116,7 +105,7 @@ pub struct NewPipeline {
 /// A result, or a rejected event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
-pub struct PipelineMessage {
+pub(super) struct PipelineMessage {
     /// The sequence number in the pipeline's stream.
     pub sequence: u64,
     /// When the message was stored.
@@ -149,7 +138,6 @@ impl From<Counts> for PipelineCounts {
             missing_values: counts.missing_values,
             results: counts.results,
             missed_messages: counts.missed_messages,
-            _non_exhaustive: (),
         }
     }
 }
@@ -212,7 +200,6 @@ impl From<PipelineStatus> for Pipeline {
             lag: status.lag(),
             counts: status.counts().into(),
             parts: status.parts.into_iter().map(Into::into).collect(),
-            _non_exhaustive: (),
         }
     }
 }
