@@ -188,6 +188,7 @@ part_compat() {
     check readme testnet/compat/readme.sh ${short:+--quick}
     full manual testnet/compat/manual.sh
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
+    check edges AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/edges.sh
     check ledger testnet/compat/ledger.sh
 }
 

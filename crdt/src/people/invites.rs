@@ -68,6 +68,20 @@ impl Invite {
         open_invites(&Folder::in_data(data).invites())
     }
 
+    /// Revokes the unclaimed one-time invites in a restored data folder, since each may have been
+    /// used or revoked after the backup. Blocks.
+    ///
+    /// # Errors
+    /// The folder can't be written.
+    #[doc(hidden)]
+    pub fn revoke_restored(data: &Path) -> std::io::Result<()> {
+        let folder = Folder::in_data(data);
+        let mut all = folder.invites();
+        let count = all.len();
+        all.retain(|_, invite| invite.is_standing || invite.claimant.is_some());
+        if all.len() == count { Ok(()) } else { folder.put_invites(&all) }
+    }
+
     fn of(hash: &Hash, stored: &StoredInvite) -> Self {
         let expires = SystemTime::UNIX_EPOCH + Duration::from_millis(stored.expires.as_millis());
         let StoredInvite { space, role, is_standing, .. } = *stored;

@@ -44,6 +44,22 @@ fn revision(node: &Node) -> u64 {
     status["revision"].as_u64().expect("a store has a revision")
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invite_that_was_used_after_the_backup_admits_nobody_after_a_restore() {
+    let (owner, first) = Node::pair("backup-invite").await;
+    ok(&owner, "space create album");
+    let invite = ok(&owner, "space invite album reader");
+    ok(&owner, "backup create saved");
+    ok(&first, &format!("space join {invite}"));
+    drop(first);
+    let owner = Node::start_in(restored(owner), "backup-invite", &[]).await;
+    let seed = owner.client.status().await.unwrap().addresses[0].to_string();
+    let second = Node::start("backup-invite", &["--seed", &seed]).await;
+    let refused = failure(&run(&second, &format!("space join {invite}")), 1);
+    assert!(refused.contains("used"), "{refused}");
+    ok(&second, &format!("space join {}", ok(&owner, "space invite album reader")));
+}
+
 /// A repair keeps the commits before the damage in a journal, and a part of a copy is no state.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_and_a_repair_leave_no_rows_in_the_journal() {

@@ -26,14 +26,14 @@ def test_restore_names_tokens_guests_grants_and_invites(tmp_path: Path) -> None:
     text = (result.stdout + result.stderr).decode()
     assert result.returncode == 0, text
     access = Node(tmp_path, "json").json("backup", "restore", backup)["access"]
-    names = [token["id"], "grandma", "topic:news", invite["id"]]
+    names = [token["id"], "grandma", "topic:news"]
     assert len(access) == len({row["kind"] for row in access}) == len(names), access
     for name in names:
         assert any(name in row["revoke"] for row in access), (name, text)
     for row in access:
         assert row["what"] in text
         assert row["revoke"] in text
-    for absent in old_token["id"], old_invite["id"], token["token"], invite["link"]:
+    for absent in old_token["id"], old_invite["id"], invite["id"], token["token"], invite["link"]:
         assert absent not in text
 
     # The commands that it prints end that access.

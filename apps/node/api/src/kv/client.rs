@@ -80,7 +80,7 @@ impl Client {
         self.replicated(self.to_stores(Method::DELETE, &[store, "keys", key])?).await.map(drop)
     }
 
-    /// Like [`restore_store`](Self::restore_store); with `replace`, replaces the node's existing
+    /// Restores a store from a backup. With `replace`, it replaces the node's existing
     /// store.
     pub async fn restore_store_over(
         &self,

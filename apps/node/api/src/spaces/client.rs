@@ -196,7 +196,7 @@ impl Client {
         self.json(request.body(Body::wrap_stream(archive))).await
     }
 
-    /// Like [`compact_space`](Self::compact_space), with the recovery words of the space's owner.
+    /// Compacts a space, with its owner's recovery words if those are needed.
     pub async fn compact_space_as(
         &self,
         space: &str,

@@ -9,6 +9,7 @@ use std::{
 
 use aether_backup::{STORE, Summary, UNFINISHED, restore, save, verify};
 use aether_consensus::Restored;
+use aether_crdt::Invite;
 #[cfg(unix)]
 use aether_node_frame::terminal::system_node;
 use aether_node_frame::{
@@ -53,8 +54,9 @@ pub fn backup(runtime: Runtime, common: &Common, args: Backup) -> anyhow::Result
         BackupCommand::Restore { file, whole_mesh, decrypt } => {
             let data = common.node_folder()?;
             let how = if whole_mesh { Restored::WholeMesh } else { Restored::Member };
-            let summary = restore(decrypt.wrap(open(&file)?)?, &data, how, |new| adopt(new, &data))
-                .with_context(|| {
+            let finish = |new: &Path| Invite::revoke_restored(new).and_then(|()| adopt(new, &data));
+            let summary =
+                restore(decrypt.wrap(open(&file)?)?, &data, how, finish).with_context(|| {
                     format!("can't restore {} into {}", file.display(), data.display())
                 })?;
             print_restored(common, &summary, &data)?;
@@ -84,7 +86,7 @@ fn print_restored(common: &Common, summary: &Summary, data: &Path) -> anyhow::Re
     }
     print(common, "restored", summary)?;
     if !access.is_empty() {
-        output::note("these are valid again, even if they were revoked or used after the backup:");
+        output::note("these are valid again, even if they were revoked after the backup:");
     }
     for StoredAccess { kind, what, revoke } in access {
         output::note(&output::sanitize(&format!("  {kind} {what}; to end it: {revoke}")));
