@@ -15,7 +15,7 @@ pub struct Missing {
     /// The seeds, if none of them is this node, a member or connected.
     pub seeds: Vec<Multiaddr>,
     /// The former members that this node was connected to within a day, and that went without
-    /// leave message. After a restart, those that announced its leaving count too.
+    /// leave message. After a restart, those that have sent one count too.
     pub members: Vec<PeerId>,
     /// The seeds and former members that have answered without the secret of this private mesh.
     pub outsiders: Vec<PeerId>,
