@@ -16,7 +16,8 @@ fn start(program: &str, arguments: &[&str]) -> Person {
 
 #[test]
 fn thumbnails_are_made_though_a_worker_is_killed() {
-    let (program, folder) = ("thumbnails", tempfile::tempdir().unwrap());
+    let program = "thumbnails";
+    let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
     let [wide, tall, text, small] = ["wide.jpg", "tall.png", "text.jpg", "small"].map(path);
     image::RgbImage::new(512, 256).save(&wide).unwrap();

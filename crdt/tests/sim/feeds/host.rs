@@ -368,7 +368,8 @@ impl Protocol for Host {
             }
             Input::Discard(lie) => {
                 self.tokens += 1;
-                let (token, store) = (self.tokens, self.replica.store());
+                let token = self.tokens;
+                let store = self.replica.store();
                 let runs = match lie {
                     Some(salt) => arbitrary_runs(store.catalog().feeds(), salt),
                     None => {

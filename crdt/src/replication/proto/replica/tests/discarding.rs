@@ -19,7 +19,8 @@ fn put(node: &mut Node, now: Time, key: &str, byte: u8) {
 
 fn get(node: &Node, key: &str) -> Option<Vec<u8>> {
     let all = Collection::new(Kind::Map, "all");
-    let (rows, feeds) = (node.replica.store().rows(), node.replica.store().catalog());
+    let rows = node.replica.store().rows();
+    let feeds = node.replica.store().catalog();
     let Ok(found) = map::get(&all, key.as_bytes(), rows, feeds);
     found.first().map(|element| element.value.clone())
 }
