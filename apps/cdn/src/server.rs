@@ -14,11 +14,15 @@ mod tunnel;
 mod turns;
 mod write_timeout;
 
-use std::{collections::BTreeMap, future::pending, io, num::NonZeroU32, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap, fmt, future::pending, io, num::NonZeroU32, sync::Arc, time::Duration,
+};
 
+use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
 use ipnet::IpNet;
+use rustls::server::ClientHello;
 use tokio::{net::TcpListener, sync::watch};
 
 pub use self::access_log::Access;
@@ -55,6 +59,12 @@ pub async fn serve<O: Origin>(
 /// certificate can be replaced at run time.
 pub type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
 
+/// Gets what a TLS configuration needs to answer a client, since its resolver can't wait.
+pub(crate) trait BeforeHandshake: fmt::Debug + Send + Sync {
+    /// Returns what the handshake has to wait for, if anything.
+    fn prepare(&self, hello: &ClientHello<'_>) -> Option<BoxFuture<'static, ()>>;
+}
+
 /// Virtual hosts by lower-case name. Each has an origin, and the `Host` that is sent to that
 /// origin.
 pub type VirtualHosts<O> = BTreeMap<String, (O, HeaderValue)>;
@@ -73,6 +83,7 @@ pub struct Server<O> {
     is_draining: Option<watch::Receiver<bool>>,
     drain_timeout: Duration,
     tls: Option<Tls>,
+    before_handshake: Option<Arc<dyn BeforeHandshake>>,
     hsts: Option<HeaderValue>,
     forwarding: Forwarding,
     has_proxy_protocol: bool,
@@ -94,6 +105,7 @@ impl<O: Origin> Server<O> {
             is_draining: None,
             drain_timeout: DRAIN_TIMEOUT,
             tls: None,
+            before_handshake: None,
             hsts: None,
             forwarding: Forwarding::default(),
             has_proxy_protocol: false,
@@ -156,6 +168,12 @@ impl<O: Origin> Server<O> {
     /// Enables TLS. For HTTP/2, the configuration must list `h2` among its ALPN protocols.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
+        self
+    }
+
+    #[cfg(feature = "hosting")]
+    pub(crate) fn before_handshake(mut self, hook: impl BeforeHandshake + 'static) -> Self {
+        self.before_handshake = Some(Arc::new(hook));
         self
     }
 

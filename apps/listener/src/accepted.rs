@@ -1,6 +1,7 @@
 //! The handle that a protocol handler gets for one connection.
 
 use std::{
+    future::ready,
     io,
     net::SocketAddr,
     sync::{
@@ -16,7 +17,14 @@ use tokio::{
     sync::watch,
     time::timeout,
 };
-use tokio_rustls::{TlsAcceptor, rustls::ServerConfig, server::TlsStream};
+use tokio_rustls::{
+    LazyConfigAcceptor,
+    rustls::{
+        ServerConfig,
+        server::{Acceptor, ClientHello},
+    },
+    server::TlsStream,
+};
 
 use crate::{
     account,
@@ -130,11 +138,33 @@ impl Accepted {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        match Box::pin(TlsAcceptor::from(config).accept(stream).into_fallible()).await {
+        self.handshake_after(stream, config, |_| ready(())).await
+    }
+
+    /// Performs the TLS handshake, but answers the client's hello only when `prepare` has ended.
+    pub async fn handshake_after<S, F>(
+        &self,
+        stream: S,
+        config: Arc<ServerConfig>,
+        prepare: impl FnOnce(ClientHello<'_>) -> F,
+    ) -> Option<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+        F: Future<Output = ()>,
+    {
+        let handshake = Box::pin(async {
+            let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), stream);
+            let start = (&mut acceptor).await.map_err(|error| (error, acceptor.take_io()))?;
+            let prepared = prepare(start.client_hello());
+            prepared.await;
+            let finished = start.into_stream(config).into_fallible().await;
+            finished.map_err(|(error, stream)| (error, Some(stream)))
+        });
+        match handshake.await {
             Ok(stream) => Some(stream),
             Err((error, stream)) => {
                 self.log_failed_handshake(&error);
-                self.reject(stream, b"").await;
+                self.reject(stream?, b"").await;
                 None
             }
         }

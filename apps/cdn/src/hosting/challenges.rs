@@ -3,7 +3,8 @@
 //! keep it in memory.
 //!
 //! Every edge that responds confirms that it has the response before the authority is asked to
-//! look. An edge that doesn't is given ten seconds.
+//! look. An edge that doesn't is given ten seconds. The CA may still come to an edge that the
+//! ordering one hasn't met yet. That edge then asks the others before it answers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +15,10 @@ use std::{
 
 use aether_listener::tls;
 use aether_mesh::PeerId;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use http::HeaderValue;
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
-use rustls::{pki_types::PrivateKeyDer, sign::CertifiedKey};
+use rustls::{pki_types::PrivateKeyDer, server::ClientHello, sign::CertifiedKey};
 use sha2::{Digest as _, Sha256};
 use tokio::{
     sync::watch,
@@ -31,6 +32,7 @@ use super::{
 use crate::{
     clock::instant,
     edge::{Edge, NoReply},
+    server::BeforeHandshake,
 };
 
 /// The ALPN protocol that a CA requests in TLS-ALPN-01.
@@ -41,6 +43,9 @@ const ACME_PATH: &str = "/.well-known/acme-challenge/";
 /// How long an order waits for all edges to confirm its response, and how often it asks them.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 const RESEND_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The least time between two fetches of a site's responses, which any client can cause.
+const FETCH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a response is kept if the edge that ordered never withdraws it.
 const RETENTION: Duration = Duration::from_secs(300);
@@ -74,6 +79,8 @@ pub(super) struct Challenges {
     first: Edge,
     by_host: watch::Receiver<ByHost>,
     kept: Arc<Mutex<Kept>>,
+    /// When the last fetch for each site began. Locked during a fetch.
+    fetched: Arc<tokio::sync::Mutex<BTreeMap<HeaderValue, Instant>>>,
 }
 
 impl fmt::Debug for Challenges {
@@ -84,7 +91,7 @@ impl fmt::Debug for Challenges {
 
 impl Challenges {
     pub(super) fn new(first: &HostedSite, by_host: watch::Receiver<ByHost>) -> Self {
-        Self { first: first.edge.clone(), by_host, kept: Arc::default() }
+        Self { first: first.edge.clone(), by_host, kept: Arc::default(), fetched: Arc::default() }
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
@@ -149,6 +156,23 @@ impl Challenges {
         }
     }
 
+    /// Asks the other edges for a response that this one lacks. Clients that wait share a fetch.
+    async fn fetch_missing(&self, domain: &str, key: &str) {
+        if self.get(domain, key).is_some() {
+            return;
+        }
+        let missed = instant();
+        let site = self.site(domain);
+        let mut fetched = self.fetched.lock().await;
+        match fetched.get(&site.host()) {
+            Some(began) if *began >= missed => return,
+            Some(began) => sleep(FETCH_INTERVAL.saturating_sub(began.elapsed())).await,
+            None => {}
+        }
+        fetched.insert(site.host(), instant());
+        self.catch_up(&site).await;
+    }
+
     /// Gives a response to all responsive edges of its domain's site, including partners', and
     /// waits until they have confirmed it.
     pub(super) async fn publish(&self, response: Response) -> Published {
@@ -176,9 +200,11 @@ impl Challenges {
     }
 
     /// Returns the response body for an HTTP-01 request.
-    pub(super) fn answer(&self, domain: &str, path: &str) -> Option<String> {
+    pub(super) async fn answer(&self, domain: &str, path: &str) -> Option<String> {
         let token = path.strip_prefix(ACME_PATH)?;
-        self.get(&domain.to_ascii_lowercase(), token)
+        let domain = domain.to_ascii_lowercase();
+        self.fetch_missing(&domain, token).await;
+        self.get(&domain, token)
     }
 
     /// Returns the `TXT` records of `_acme-challenge` under a name, for DNS-01.
@@ -202,6 +228,19 @@ impl Challenges {
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
         let key = tls::provider().key_provider.load_private_key(key).ok()?;
         Some(CertifiedKey::new(vec![certificate.into()], key))
+    }
+}
+
+/// Whether a handshake is a TLS-ALPN-01 challenge.
+pub(super) fn is_challenge(hello: &ClientHello<'_>) -> bool {
+    hello.alpn().is_some_and(|mut offered| offered.any(|name| name == ACME_ALPN))
+}
+
+impl BeforeHandshake for Challenges {
+    fn prepare(&self, hello: &ClientHello<'_>) -> Option<BoxFuture<'static, ()>> {
+        let domain = hello.server_name().filter(|_| is_challenge(hello))?.to_owned();
+        let challenges = self.clone();
+        Some(Box::pin(async move { challenges.fetch_missing(&domain, &domain).await }))
     }
 }
 

@@ -137,7 +137,7 @@ impl SiteHost {
             servers.serve_dns(&routing, challenges.clone(), dns).await?;
         }
         let tls = https.as_ref().map(|https| https.tls.clone());
-        servers.serve_sites(socket, &routing, tls, &options)?;
+        servers.serve_sites(socket, &routing, tls, challenges.clone(), &options)?;
         let exchange = Exchange::start(&routing, challenges, https.as_ref(), &options).await;
 
         let is_in_dns = !sites.location.addresses.is_empty();

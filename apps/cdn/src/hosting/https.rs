@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     CertificateFiles, HostError, HostOptions,
     acme::{Acme, Asked, Domains},
-    challenges::{ACME_ALPN, Challenges},
+    challenges::{ACME_ALPN, Challenges, is_challenge},
     coverage::{CertificateClock, Coverage, Leaf, Leaves, choose},
     exchange::MAX_WAITING,
     expiry::{Expiry, LISTENER},
@@ -168,10 +168,10 @@ struct WithChallenges {
 
 impl ResolvesServerCert for WithChallenges {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        match hello.alpn().is_some_and(|mut offered| offered.any(|name| name == ACME_ALPN)) {
-            true => self.challenges.certificate(hello.server_name()?).map(Arc::new),
-            false => self.site.resolve(hello),
+        if is_challenge(&hello) {
+            return self.challenges.certificate(hello.server_name()?).map(Arc::new);
         }
+        self.site.resolve(hello)
     }
 }
 
@@ -188,7 +188,7 @@ impl Origin for Redirect {
         let Some(Ok(host)) = host.map(|host| Authority::try_from(host.as_bytes())) else {
             return Ok(Response::builder().status(StatusCode::BAD_REQUEST).body(Body::empty())?);
         };
-        if let Some(answer) = self.challenges.answer(host.host(), request.uri().path()) {
+        if let Some(answer) = self.challenges.answer(host.host(), request.uri().path()).await {
             return Ok(Response::new(answer.into()));
         }
         // A client that used the default HTTP port is sent to the default HTTPS port, which also

@@ -64,6 +64,7 @@ impl Servers {
         socket: TcpListener,
         routing: &Routing,
         tls: Option<Tls>,
+        challenges: Challenges,
         options: &HostOptions,
     ) -> Result<(), HostError> {
         let first = &routing.first.edge;
@@ -73,7 +74,7 @@ impl Servers {
             .forward_host(options.origin_host)
             .sites(routing.virtual_hosts.subscribe());
         if let Some(tls) = tls {
-            server = server.tls(tls);
+            server = server.tls(tls).before_handshake(challenges);
         }
         if let Some(max_age) = options.hsts {
             server = server.hsts(max_age);

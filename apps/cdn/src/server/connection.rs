@@ -12,7 +12,7 @@ use std::{
 
 use aether_listener::{Accepted, Listener, budget::Files};
 use aether_task::JoinSet;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _, future::OptionFuture};
 use http::{Response, header};
 use http_body::Body as _;
 use http_body_util::{BodyStream, StreamBody};
@@ -186,7 +186,11 @@ async fn shake_hands<O: Origin>(
     match tls {
         None => Box::pin(serve(server, builder, stream, accepted, peer)).await,
         Some(tls) => {
-            let stream = accepted.handshake(stream, tls).await.ok_or("the TLS handshake failed")?;
+            let hook = server.before_handshake.as_ref();
+            let handshake = accepted.handshake_after(stream, tls, |hello| {
+                OptionFuture::from(hook.and_then(|hook| hook.prepare(&hello))).map(drop)
+            });
+            let stream = handshake.await.ok_or("the TLS handshake failed")?;
             Box::pin(serve(server, builder, stream, accepted, peer)).await
         }
     }

@@ -4,6 +4,7 @@
 use std::{
     fs,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -16,7 +17,10 @@ use aether_mesh::{CallFailed, Node, Preset};
 use ciborium::{Value, cbor};
 use rcgen::{CertificateParams, CertifiedKey, KeyPair, date_time_ymd};
 use reqwest::{Certificate, Client};
+use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 use crate::{response, until, web::Web};
 
@@ -67,6 +71,7 @@ impl World {
         let roots = data.path().join("roots");
         fs::write(&roots, certificate("root.example", 2000).cert.pem()).unwrap();
         let mut options = HostOptions::new(ANY_PORT);
+        options.redirect = Some(ANY_PORT);
         options.acme.directory = Some(directory);
         options.acme.roots = Some(roots);
         options.acme.folder = Some(data.path().to_owned());
@@ -207,4 +212,43 @@ async fn a_key_goes_only_to_the_edges_of_its_domains_site() {
     let has_key = |reply: Value| format!("{reply:?}").contains("PRIVATE KEY");
     until("the key", async || ask(&of_shop).await.is_ok_and(has_key)).await;
     until("the refusal", async || matches!(ask(&of_blog).await, Err(CallFailed::Service(_)))).await;
+}
+
+#[tokio::test]
+async fn an_edge_answers_a_challenge_that_only_another_edge_was_given() {
+    let world = World::new("late challenges").await;
+    let shop = certificate("shop.example", 2020);
+    let with_domain = |mut sites: Sites| {
+        sites.domains.push("shop.example".to_owned());
+        sites
+    };
+    let stored = [("shop.example", &shop)];
+    let first = world.start(with_domain(Sites::new(world.site("shop"))), &stored).await;
+    let second = world.start(with_domain(first.joined().await), &[]).await;
+    until("the handover", async || second.shows("shop.example", &shop).await).await;
+    let service = first.host.first().edge().host();
+    let give_to_first = async |key: &str| {
+        let request =
+            cbor!({"Publish" => {"domain" => "shop.example", "key" => key, "value" => "proof"}});
+        let call = (service.to_str().unwrap(), "host", &request.unwrap());
+        let client = second.node.client("cdn");
+        assert!(client.call::<bool>("site", &call).peer(&first.node.id()).await.unwrap());
+    };
+
+    give_to_first("token").await;
+    let address = second.host.address(Port::Redirect).unwrap();
+    let client = Client::builder().no_proxy().resolve("shop.example", address).build().unwrap();
+    let url = format!("http://shop.example:{}/.well-known/acme-challenge/token", address.port());
+    assert_eq!(client.get(url).send().await.unwrap().text().await.unwrap(), "proof");
+
+    give_to_first("shop.example").await;
+    let config = ClientConfig::builder_with_provider(aether_listener::tls::provider());
+    let config = config.with_safe_default_protocol_versions().unwrap();
+    let mut config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    config.alpn_protocols = vec![b"acme-tls/1".to_vec()];
+    let stream = TcpStream::connect(second.host.address(Port::Sites).unwrap()).await.unwrap();
+    let name = "shop.example".try_into().unwrap();
+    let error = TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap_err();
+    // The client knows the challenge's certificate by its critical extension, and refuses it.
+    assert!(error.to_string().contains("UnsupportedCriticalExtension"), "{error}");
 }
