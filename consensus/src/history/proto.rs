@@ -102,6 +102,8 @@ pub struct History {
     pub missing: u64,
     /// Whether a peer has the last of those, so that this member is fetching them.
     pub is_fetching: bool,
+    /// The number of later blocks that this member has lost to a damaged file.
+    pub lost: u64,
     /// Whether this archive has peers, and none of them has all the blocks that it has.
     pub is_last_copy: bool,
     /// An archive that is still fetching this last copy.
@@ -113,11 +115,11 @@ impl History {
     /// which all members keep the blocks.
     pub fn of(own: &Report, checkpoint: u64, peers: &[(PublicKey, Report)]) -> Self {
         if !own.is_archive {
-            return Self::default();
+            return Self { lost: own.lost, ..Self::default() };
         }
         let base = own.begins_after;
         let has_all = |(_, peer): &(PublicKey, Report)| {
-            peer.begins_after <= base && peer.height >= checkpoint
+            peer.begins_after <= base && peer.height >= checkpoint && peer.lost == 0
         };
         let is_last_copy = base < checkpoint && !peers.is_empty() && !peers.iter().any(has_all);
         let can_fetch = |(_, peer): &&(PublicKey, Report)| {
@@ -126,6 +128,7 @@ impl History {
         Self {
             missing: base,
             is_fetching: peers.iter().any(|(_, peer)| has_block(peer, base)),
+            lost: own.lost,
             is_last_copy,
             awaited: peers.iter().find(can_fetch).map(|(key, _)| *key),
         }
@@ -183,6 +186,7 @@ mod tests {
             (member(11, 90, false), [true, false, false]),
             (member(11, 90, true), [true, true, false]),
             (member(0, 79, true), [true, true, true]),
+            (Report { lost: 1, ..member(10, 90, true) }, [true, true, false]),
         ] {
             let history = History::of(&own, 80, &[(key(1), peer)]);
             let found = [history.is_last_copy, history.awaited.is_some(), history.is_fetching];

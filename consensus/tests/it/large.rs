@@ -166,6 +166,10 @@ async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
     let group = open(&mesh, 0, &genesis).await;
     let lost = group.prove(applied.height, applied.index).await.unwrap_err();
     assert!(lost.to_string().contains("is missing or corrupt on this member"), "{lost}");
+    aether_wait::until("the member to report its loss", || async {
+        group.health_by_links().await.unwrap().history.lost > 0
+    })
+    .await;
     assert_eq!(submit(&group, "row", 1).await.unwrap(), applied.reply + 1);
 }
 

@@ -197,6 +197,7 @@ impl<'a> Subject<'a> {
             may_stop: condition.is_halt(),
             missing_blocks: 0,
             is_fetching_blocks: false,
+            lost_blocks: 0,
             has_last_copy: false,
             members: Vec::new(),
         }

@@ -120,6 +120,8 @@ pub struct Report {
     pub begins_after: u64,
     /// Whether it says that it keeps all blocks, and fetches those that it lacks.
     pub is_archive: bool,
+    /// How many of its blocks it has found to be lost. A report may end before this field.
+    pub lost: u64,
 }
 
 impl Report {
@@ -138,6 +140,7 @@ impl Report {
             sighting: None,
             begins_after: 0,
             is_archive: false,
+            lost: 0,
         }
     }
 
@@ -153,7 +156,7 @@ impl Report {
             None => writer.u8(0),
             Some((key, run)) => writer.u8(1).array(key.as_bytes()).array(run),
         };
-        writer.u64(self.begins_after).u8(self.is_archive.into());
+        writer.u64(self.begins_after).u8(self.is_archive.into()).u64(self.lost);
         writer.finish()
     }
 
@@ -180,6 +183,7 @@ impl Report {
             },
             begins_after: reader.u64()?,
             is_archive: reader.u8()? == 1,
+            lost: reader.u64().unwrap_or_default(),
         })
     }
 }
@@ -196,9 +200,10 @@ mod tests {
             let report =
                 Report { clock: 5, rules: 6, has_memory: true, activity, sighting, ..plain };
             let mut bytes = report.encode();
-            assert!(Report::decode(&bytes[..bytes.len() - 1]).is_err());
+            assert!(Report::decode(&bytes[..bytes.len() - 9]).is_err());
+            assert_eq!(Report::decode(&bytes[..bytes.len() - 8]), Ok(report));
             assert_eq!(Report::decode(&bytes), Ok(report));
-            let report = Report { begins_after: 1, is_archive: true, ..report };
+            let report = Report { begins_after: 1, is_archive: true, lost: 2, ..report };
             bytes = report.encode();
             bytes.push(9);
             assert_eq!(Report::decode(&bytes), Ok(report));

@@ -31,7 +31,7 @@ pub(crate) struct OldBlocks {
 pub(super) struct Backfill {
     fetcher: Fetcher,
     waiting: Vec<OldBlocks>,
-    lost: LostBlocks,
+    pub(super) lost: LostBlocks,
     /// Whether a page is on its way to disk.
     is_writing: bool,
 }

@@ -46,6 +46,7 @@ impl Driver {
             sighting: self.comparison.sighting(self.clock.now(), self.reporting.count),
             begins_after: self.chain.base_height(),
             is_archive: self.options.archives,
+            lost: self.backfill.lost.count(),
             ..Report::new(epoch, tip.height, tip.hash, self.chain.root().hash())
         }
     }

@@ -28,6 +28,11 @@ impl LostBlocks {
         self.hashes.retain(|height, _| !heights.contains(height));
     }
 
+    /// Returns the number of blocks.
+    pub fn count(&self) -> u64 {
+        self.hashes.len() as u64
+    }
+
     /// Whether the block at `height` is lost.
     pub fn contains(&self, height: u64) -> bool {
         self.hashes.contains_key(&height)

@@ -39,6 +39,9 @@ pub struct ReplicaHealth {
     /// Whether another member has the missing blocks, so that this node is fetching them.
     #[serde(default)]
     pub is_fetching_blocks: bool,
+    /// The number of blocks that this node has lost to a damaged file, and not got back yet.
+    #[serde(default)]
+    pub lost_blocks: u64,
     /// Whether this node has old blocks that none of its linked members has.
     #[serde(default)]
     pub has_last_copy: bool,

@@ -122,6 +122,7 @@ pub fn describe(
     ReplicaHealth {
         missing_blocks: health.history.missing,
         is_fetching_blocks: health.history.is_fetching,
+        lost_blocks: health.history.lost,
         has_last_copy: health.history.is_last_copy,
         spare: health.spare,
         has_joined: health.has_joined,

@@ -46,7 +46,7 @@ pub fn findings(health: &ReplicaHealth) -> Vec<Finding> {
 
 /// Returns the findings on a member's old blocks.
 fn of_history(health: &ReplicaHealth) -> Vec<Finding> {
-    let ReplicaHealth { kind, name, missing_blocks, .. } = health;
+    let ReplicaHealth { kind, name, missing_blocks, lost_blocks, .. } = health;
     let finding = |key, says: &str, advice| Finding {
         key: Some(format!("{name}: {key}")),
         ..problem(&kind.to_string(), &format!("{name}: {says}"), advice)
@@ -63,7 +63,11 @@ fn of_history(health: &ReplicaHealth) -> Vec<Finding> {
     let missing = (*missing_blocks > 0).then_some(Finding { hinders: false, ..missing });
     let last = (health.has_last_copy && !is_awaited(health))
         .then(|| finding("last copy", LAST_COPY, Some(COPY_BLOCKS)));
-    missing.into_iter().chain(last).collect()
+    let lost = (*lost_blocks > 0).then(|| {
+        let says = format!("this node has lost {lost_blocks} blocks, and asks the others for them");
+        Finding { hinders: false, ..finding("lost blocks", &says, Some(FIND_BLOCKS)) }
+    });
+    missing.into_iter().chain(lost).chain(last).collect()
 }
 
 fn is_awaited(health: &ReplicaHealth) -> bool {
