@@ -3,7 +3,8 @@
 //! | name | content |
 //! |---|---|
 //! | `KEY.person` | a [`Profile`], and the ids of the spaces that were opened for it |
-//! | `invites` | for each: the hash of its secret (32), space (32), role (1), expiry (8), 0 if it is open, 1 if claimed or 2 if used, and by whom (32); an open one has the hash of the space's removals there, or zeros. A standing invite has 3, or 4 once it has ended, and zeros: earlier releases read both as used |
+//! | `invites` | for each: the hash of its secret (32), space (32), role (1), expiry (8), 0 if it is open, 1 if claimed or 2 if used, and by whom (32); an open one has the hash of the space's removals there, or zeros. A standing invite has 3, or 4 once it has ended, and zeros |
+//! | `marker` | the identity of the store's marker when `invites` was last written (32) |
 //!
 //! A file starts with its version, 1, and ends with BLAKE3, context `aether 2027-01 people file
 //! v1`, of what is in between. It is replaced atomically.
@@ -25,6 +26,7 @@ use crate::log::proto::{id::SpaceId, space::Role, time::Wall};
 
 const CHECK: Domain = Domain::new("aether 2027-01 people file v1");
 const INVITES: &str = "invites";
+const MARKER: &str = "marker";
 /// The state of a standing invite that hasn't ended.
 const STANDING: u8 = 3;
 
@@ -49,6 +51,14 @@ pub(super) struct StoredInvite {
     /// The hash of the removals that this node knew when it made the invite. A stored invite may
     /// have none, and a claim takes its place on the disk.
     pub(super) removals: Option<Hash>,
+}
+
+impl StoredInvite {
+    /// Whether the invite stays valid in a copy of the data folder. An unclaimed one-time invite
+    /// doesn't, since it may have been used or revoked after the copy was made.
+    pub(super) const fn survives_copy(&self) -> bool {
+        self.is_standing || self.claimant.is_some()
+    }
 }
 
 /// The invites, by the hashes of their secrets.
@@ -96,6 +106,24 @@ impl Folder {
         let bytes = read(&self.0.join(INVITES)).unwrap_or_default();
         let mut reader = Reader::new(&bytes);
         iter::from_fn(|| read_invite(&mut reader)).collect()
+    }
+
+    /// Reads the invites that the store with this marker may honour.
+    pub(super) fn invites_at(&self, marker: &Hash) -> Invites {
+        let mut invites = self.invites();
+        if read(&self.0.join(MARKER)).is_some_and(|known| known != marker.as_bytes()) {
+            invites.retain(|_, invite| invite.survives_copy());
+        }
+        invites
+    }
+
+    /// Records for which store the invites were written.
+    pub(super) fn put_marker(&self, marker: &Hash) -> io::Result<()> {
+        let path = self.0.join(MARKER);
+        if read(&path).is_some_and(|known| known == marker.as_bytes()) {
+            return Ok(());
+        }
+        self.write(&path, marker.as_bytes())
     }
 
     pub(super) fn put_invites(&self, invites: &Invites) -> io::Result<()> {

@@ -68,8 +68,8 @@ impl Invite {
         open_invites(&Folder::in_data(data).invites())
     }
 
-    /// Revokes the unclaimed one-time invites in a restored data folder, since each may have been
-    /// used or revoked after the backup. Blocks.
+    /// Revokes the unclaimed one-time invites in a restored data folder. A node does that itself
+    /// only if the backup has the file `people/marker`. Blocks.
     ///
     /// # Errors
     /// The folder can't be written.
@@ -78,7 +78,7 @@ impl Invite {
         let folder = Folder::in_data(data);
         let mut all = folder.invites();
         let count = all.len();
-        all.retain(|_, invite| invite.is_standing || invite.claimant.is_some());
+        all.retain(|_, invite| invite.survives_copy());
         if all.len() == count { Ok(()) } else { folder.put_invites(&all) }
     }
 

@@ -63,7 +63,8 @@ impl People {
         // Without a data folder, the store's folder is temporary, and takes the files with it.
         let data = node.config().data.as_deref().unwrap_or_else(|| node.store().path());
         let folder = Folder::in_data(data);
-        let read = spawn_blocking(move || (folder.people(), folder.invites(), folder));
+        let marker = node.store().marker().identity();
+        let read = spawn_blocking(move || (folder.people(), folder.invites_at(&marker), folder));
         let ((people, damaged), invites, folder) = read.await.map_err(|_| StartError::Closed)?;
         let people = people.into_iter().map(|known| (known.profile.card.person(), Arc::new(known)));
         let state = State { people: people.collect(), invites, damaged, ..State::default() };
@@ -193,6 +194,8 @@ impl People {
             invites.retain(|_, invite| wall() < invite.expires);
             let outcome = change(&mut invites)?;
             folder.put_invites(&invites).map_err(PeopleError::Disk)?;
+            let marker = people.driver.node.store().marker().identity();
+            folder.put_marker(&marker).map_err(PeopleError::Disk)?;
             people.state().invites = invites;
             Ok(outcome)
         };

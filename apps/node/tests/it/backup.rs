@@ -13,7 +13,9 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Node, aether, data, failure, http, output, stderr, stdout, until};
+use crate::support::{
+    Node, aether, copy_folder, data, failure, http, output, stderr, stdout, until,
+};
 
 fn run(node: &Node, line: &str) -> Output {
     output(&mut node.aether(&line.split_whitespace().collect::<Vec<_>>()))
@@ -45,19 +47,27 @@ fn revision(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invite_that_was_used_after_the_backup_admits_nobody_after_a_restore() {
+async fn an_invite_that_was_used_after_a_backup_or_copy_admits_nobody_again() {
     let (owner, first) = Node::pair("backup-invite").await;
     ok(&owner, "space create album");
     let invite = ok(&owner, "space invite album reader");
     ok(&owner, "backup create saved");
+    let Node { program, home, .. } = owner;
+    drop(program);
+    let copy = tempfile::tempdir().unwrap();
+    copy_folder(home.path(), copy.path());
+    let seed = first.client.status().await.unwrap().addresses[0].to_string();
+    let owner = Node::start_in(home, "backup-invite", &["--seed", &seed]).await;
     ok(&first, &format!("space join {invite}"));
     drop(first);
-    let owner = Node::start_in(restored(owner), "backup-invite", &[]).await;
-    let seed = owner.client.status().await.unwrap().addresses[0].to_string();
-    let second = Node::start("backup-invite", &["--seed", &seed]).await;
-    let refused = failure(&run(&second, &format!("space join {invite}")), 1);
-    assert!(refused.contains("used"), "{refused}");
-    ok(&second, &format!("space join {}", ok(&owner, "space invite album reader")));
+    for home in [restored(owner), copy] {
+        let owner = Node::start_in(home, "backup-invite", &[]).await;
+        let seed = owner.client.status().await.unwrap().addresses[0].to_string();
+        let second = Node::start("backup-invite", &["--seed", &seed]).await;
+        let refused = failure(&run(&second, &format!("space join {invite}")), 1);
+        assert!(refused.contains("used"), "{refused}");
+        ok(&second, &format!("space join {}", ok(&owner, "space invite album reader")));
+    }
 }
 
 /// A repair keeps the commits before the damage in a journal, and a part of a copy is no state.
