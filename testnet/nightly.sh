@@ -44,15 +44,15 @@
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS, Windows and WebAssembly, with the oldest Rust, and
 #             without libp2p; the tour, tests and 50 kills under Wine
-#   compat    programs built from the packed libraries and from a git URL; the commands of the last
-#             release's manual; its nodes in one mesh with today's, and the refusal of older ones
+#   compat    programs built from the packed libraries and from a git URL; the last release's
+#             nodes in one mesh with today's, and the refusal of older ones
 #                                                       AETHER_OLD names its program
 #   chaos     500 new seeds of settings and faults      AETHER_CHAOS_SEEDS
 #             and 200 each of edges whose visitors follow DNS, private spaces and private meshes
 #   upgrade   five nodes go from the last release to today's under load, and one back
 #   packages  the portable program, each package, the image, the Compose file and the chart
 #   judges    all of CI's judges, of which one run of CI has only a share
-#   api       whether the programs of the last release's manual work with today's libraries
+#   api       whether the programs, templates and commands of the last release's manual still work
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS
 #   mutants   every mutant of every crate that has some

@@ -186,13 +186,16 @@ part_compat() {
     check packages testnet/compat/packages.sh
     check git testnet/compat/git.sh ${short:+--quick}
     check readme testnet/compat/readme.sh ${short:+--quick}
-    full manual testnet/compat/manual.sh
     check mixed AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/mixed.sh
     check edges AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/edges.sh
     check ledger testnet/compat/ledger.sh
 }
 
-part_api() { check released testnet/compat/api.sh; }
+part_api() {
+    check released testnet/compat/api.sh
+    check templates AETHER_OLD="${given[AETHER_OLD]}" testnet/compat/templates.sh
+    full manual testnet/compat/manual.sh
+}
 
 part_soak() { check writes bench soak --minutes "${given[AETHER_SOAK_MINUTES]:-30}"; }
 

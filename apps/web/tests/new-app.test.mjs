@@ -1,5 +1,6 @@
 // `aether app new` and `npm run dev`, and "Your first DApp" line by line.
-// With PICTURES=1, this writes the screenshots of that page.
+// With PICTURES=1, this writes the screenshots of that page. APP_CREATOR names another `aether`,
+// whose templates are then run on today's nodes.
 
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
@@ -33,7 +34,8 @@ const hasEditor = () => Boolean(document.querySelector("textarea"));
 
 function create(name, ...flags) {
   const cwd = folder();
-  const printed = execFileSync("aether", ["app", "new", name, ...flags], { cwd, env });
+  const creator = process.env.APP_CREATOR ?? "aether";
+  const printed = execFileSync(creator, ["app", "new", name, ...flags], { cwd, env });
   assert.match(printed.toString(), new RegExp(`cd ${name}\\s+npm run dev`));
   return join(cwd, name);
 }
