@@ -313,7 +313,7 @@ async fn a_changed_secret_keeps_keys_and_spaces_and_shuts_the_old_one_out() {
     until_doctor_says(&b, "member a has another cluster.secret").await;
     assert!(b.logged("joining the").is_empty());
     assert!(run(&a, "mesh close --force").status.success());
-    let is_out = || async { stdout(&run(&b, "doctor")).contains("lacks this private mesh's") };
+    let is_out = || async { stdout(&run(&b, "doctor")).contains("has another secret than") };
     until("the end of the old secret", is_out).await;
     let c = start(None, "c", &new, Some(&a)).await;
     until("the store", || async { stdout(&run(&c, "kv get key")) == "kept" }).await;

@@ -164,6 +164,9 @@ async fn get(
     from: Option<&str>,
 ) -> anyhow::Result<()> {
     // Reject a bad path before the download rather than after it.
+    if path == Some(Path::new("-")) {
+        bail!("can't write to \"-\": `aether blob cat {id}` prints the blob");
+    }
     let path: Option<PathBuf> = path.map(std::path::absolute).transpose()?;
     if let Some(path) = path.as_ref().filter(|path| path.exists()) {
         bail!("{} already exists; choose another name", path.display());

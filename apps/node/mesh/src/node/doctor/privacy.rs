@@ -42,7 +42,7 @@ pub(super) fn findings(facts: &Facts) -> impl Iterator<Item = Finding> {
     let kind = if facts.members == 0 && !facts.seeds.is_empty() { problem } else { info };
     let estranged = (!outsiders.is_empty()).then(|| {
         let names = name_all(outsiders);
-        let says = format!("a seed or former member lacks this private mesh's secret: {names}");
+        let says = format!("a seed or former member has another secret than this node: {names}");
         kind("mesh", &says, Some(JOIN_ADVICE))
     });
     unclosed.into_iter().chain(estranged)
