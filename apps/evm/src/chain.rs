@@ -58,6 +58,22 @@ pub enum ChainError {
     NotKept(#[from] NotKept),
 }
 
+/// The options of a chain's member.
+#[derive(Clone, Debug, Default)]
+pub struct ChainOptions {
+    /// Those of its group. The least view timeout is raised to 8 seconds.
+    pub group: Options,
+    /// How much history it keeps. A member that prunes the chain's blocks also prunes the group's,
+    /// whatever [`Options::archives`] says.
+    pub retention: Retention,
+}
+
+impl From<Options> for ChainOptions {
+    fn from(group: Options) -> Self {
+        Self { group, retention: Retention::default() }
+    }
+}
+
 /// A handle to a member of a chain. Cloning is cheap, and dropping the last handle stops the
 /// member.
 #[derive(Clone, Debug)]
@@ -73,40 +89,26 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Opens the chain whose [`ChainConfig`] is in the `application` field of a genesis. The least
-    /// view timeout of `options` is raised to 8 seconds.
+    /// Opens the chain whose [`ChainConfig`] is in the `application` field of a genesis. The group's
+    /// [`Options`] alone give the default retention.
     ///
     /// # Errors
     /// The genesis is of something else, or the group can't be opened.
     pub async fn open(
         node: &Node,
         genesis: &Genesis,
-        options: Options,
+        options: impl Into<ChainOptions>,
     ) -> Result<Self, ChainError> {
-        Self::open_boxed(node, genesis, options, Retention::default()).await
-    }
-
-    /// Like [`open`](Self::open), for a member that keeps more or less history. One that prunes the
-    /// chain's blocks also prunes the group's, whatever [`Options::archives`] says.
-    ///
-    /// # Errors
-    /// As for `open`.
-    pub async fn open_keeping(
-        node: &Node,
-        genesis: &Genesis,
-        options: Options,
-        retention: Retention,
-    ) -> Result<Self, ChainError> {
-        Self::open_boxed(node, genesis, options, retention).await
+        Self::open_boxed(node, genesis, options.into()).await
     }
 
     /// Boxed, so that the group's driver and the mempool are compiled in this crate.
     fn open_boxed<'a>(
         node: &'a Node,
         genesis: &'a Genesis,
-        mut options: Options,
-        retention: Retention,
+        options: ChainOptions,
     ) -> BoxFuture<'a, Result<Self, ChainError>> {
+        let ChainOptions { group: mut options, retention } = options;
         Box::pin(async move {
             let machine = Machine::keeping(ChainConfig::decode(&genesis.application)?, retention);
             options.archives &= retention.of_blocks() == Duration::MAX;

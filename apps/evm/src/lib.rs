@@ -100,7 +100,7 @@ mod votes;
 pub use alloy_primitives::{Address, B256, Bytes, U256};
 
 pub use self::{
-    chain::{Chain, ChainError},
+    chain::{Chain, ChainError, ChainOptions},
     config::{ChainConfig, ConfigError, RULES},
     contracts::{GOVERNANCE, MULTICALL3},
     decision::{Decision, Right},

@@ -74,7 +74,7 @@ pub trait Application: Send + 'static {
 
     /// The version from which a ledger of the first edition is in the
     /// [second](crate::Ledger::is_second_edition), and strict. Name a version that no earlier
-    /// program has, and never change it. A ledger that [`Ledger::found`](crate::Ledger::found)
+    /// program has, and never change it. A ledger that a [`Member`](crate::Member)
     /// begins today needs no value.
     const SECOND_EDITION_FROM: Option<u32> = None;
 
@@ -129,7 +129,7 @@ pub trait Application: Send + 'static {
     /// Writes initial rows, at height 0, on top of those of the [`Setup`](crate::Setup).
     ///
     /// # Errors
-    /// [`Ledger::found`](crate::Ledger::found) founds nothing, and no member executes block 1.
+    /// a [`Member`](crate::Member) founds nothing, and no member executes block 1.
     fn init(&self, host: &mut Host<'_>) -> Result<(), Self::Error> {
         let _ = host;
         Ok(())

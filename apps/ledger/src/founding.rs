@@ -19,6 +19,7 @@ fn build<A: Application>(application: A) -> Build<A> {
 }
 
 /// A ledger that this node has [founded](Ledger::found), which may still wait for validators.
+#[doc(hidden)]
 #[must_use = "call `started` to open the ledger"]
 pub struct PendingLedger<A>(FoundedGroup<Build<A>>);
 
@@ -54,6 +55,7 @@ impl<A: Application> Ledger<A> {
     /// # Errors
     /// The charter or the setup is invalid or differs from the stored one, [`Application::init`]
     /// fails, or storage fails.
+    #[doc(hidden)]
     pub async fn found(
         node: &Node,
         mut charter: Charter,
@@ -73,6 +75,7 @@ impl<A: Application> Ledger<A> {
     ///
     /// # Errors
     /// As for [`Group::join`], or the group is not a ledger.
+    #[doc(hidden)]
     pub async fn join(
         node: &Node,
         ticket: &Ticket,
@@ -86,6 +89,7 @@ impl<A: Application> Ledger<A> {
     ///
     /// # Errors
     /// As for [`join`](Self::join).
+    #[doc(hidden)]
     pub async fn follow(
         node: &Node,
         ticket: &Ticket,
@@ -99,6 +103,7 @@ impl<A: Application> Ledger<A> {
     ///
     /// # Errors
     /// As for [`Group::reopen`], or the group is not a ledger.
+    #[doc(hidden)]
     pub async fn reopen(
         node: &Node,
         name: &str,

@@ -51,8 +51,7 @@ use crate::{
 /// # }
 /// ```
 ///
-/// A member owns its node: it backs up and shuts down the whole node. For several ledgers on one
-/// node, use [`Ledger::found`], [`Mempool`] and [`Gateway`] directly. Dropping a member stops its
+/// A member owns its node: it backs up and shuts down the whole node. Dropping a member stops its
 /// gateways, and the rest stops with the last wallet or other handle.
 pub struct Member<A: Application> {
     gateways: Vec<Serving<A>>,

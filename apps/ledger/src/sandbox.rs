@@ -57,7 +57,7 @@ impl<A: Application> Sandbox<A> {
         chain
     }
 
-    /// Creates a chain that begins as [`Ledger::found`] begins it.
+    /// Creates a chain that begins as a [`Member`](crate::Member) founds it.
     ///
     /// # Panics
     /// As [`with`](Self::with).

@@ -242,6 +242,7 @@ impl<S: StateMachine> Group<S> {
     ///
     /// # Errors
     /// The node has stopped.
+    #[doc(hidden)]
     pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
         // A member that has stopped still has its genesis.
         let current = self.status().await.map(|status| status.validators);

@@ -42,7 +42,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 const REOPENING: Duration = Duration::from_secs(2);
 
 impl<S: StateMachine> Group<S> {
-    /// Like [`ticket`](Self::ticket), with a checkpoint at this member's latest final block. Only
+    /// Returns a ticket to join with. Its checkpoint is this member's latest final block. Only
     /// such a ticket leads into a group that was [recovered](Self::recover).
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use aether_consensus::Options;
 use aether_evm::{
-    Chain, Retention, Rpc, U256,
+    Chain, ChainOptions, Retention, Rpc, U256,
     proofs::{Fact, Subject},
 };
 use aether_light::LightClient;
@@ -85,8 +85,13 @@ async fn a_member_that_starts_from_a_snapshot_has_all_receipts_and_past_state() 
     // One that keeps all blocks would execute them. Under rules 1, even this one has them all.
     let mut least = Retention::default();
     least.blocks = Some(std::time::Duration::ZERO);
-    let chain =
-        Chain::open_keeping(&nodes[1], group.genesis(), Options::default(), least).await.unwrap();
+    let chain = Chain::open(
+        &nodes[1],
+        group.genesis(),
+        ChainOptions { retention: least, ..ChainOptions::default() },
+    )
+    .await
+    .unwrap();
     let late = Member(Rpc::new(chain.clone()));
     let last = first.0.chain().block_number();
     until("the latest block", async || chain.block_number() >= last).await;

@@ -6,7 +6,8 @@ use aether_consensus::{
     Context, Genesis, Group, Options, State, StateMachine, Validator, Validators,
 };
 use aether_evm::{
-    B256, Bytes, Chain, ChainConfig, ChainError, Command, GOVERNANCE, Machine, Retention, Rpc,
+    B256, Bytes, Chain, ChainConfig, ChainError, ChainOptions, Command, GOVERNANCE, Machine,
+    Retention, Rpc,
     proofs::{Fact, Subject},
 };
 use aether_mesh::Node;
@@ -187,7 +188,9 @@ async fn a_member_answers_like_an_archive_or_says_what_it_lacks() {
     pass(&kept, &genesis, 283..300, &nodes[2]).await;
     let mut members = Vec::new();
     for (node, retention) in kept {
-        let chain = Chain::open_keeping(node, &genesis, Options::default(), retention).await;
+        let chain =
+            Chain::open(node, &genesis, ChainOptions { group: Options::default(), retention })
+                .await;
         members.push(Member(Rpc::new(chain.unwrap())));
     }
     for member in &members {

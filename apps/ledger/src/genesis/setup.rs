@@ -97,7 +97,7 @@ impl Setup {
         self
     }
 
-    /// Sets the first version of the rules. By default, [`Ledger::found`](crate::Ledger::found) and
+    /// Sets the first version of the rules. By default, a [`Member`](crate::Member) and
     /// a [`Testbed`](crate::Testbed) take the application's newest.
     ///
     /// # Panics

@@ -12,6 +12,7 @@ use crate::{
 };
 
 /// An error of [`open`].
+#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -36,6 +37,7 @@ pub enum OpenError {
 ///
 /// # Errors
 /// The genesis is of something else, or the group can't be opened.
+#[doc(hidden)]
 pub fn open<'a>(
     node: &'a Node,
     genesis: &'a Genesis,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aether_consensus::{Group, Options};
-use aether_evm::{Chain, ChainConfig, ConfigError, Machine, Refusal, Retention, Rpc};
+use aether_evm::{Chain, ChainConfig, ChainOptions, ConfigError, Machine, Refusal, Retention, Rpc};
 use aether_light::Genesis;
 use aether_mesh::Node;
 use aether_node_api::{
@@ -52,7 +52,8 @@ impl Application for ChainApplication {
     ) -> BoxFuture<'a, Result<Arc<dyn Member>, String>> {
         let Self { retention, stale_reads } = *self;
         async move {
-            let chain = Chain::open_keeping(node, genesis, options, retention).await;
+            let chain =
+                Chain::open(node, genesis, ChainOptions { group: options, retention }).await;
             let chain = chain.map_err(|error| error_chain(&error))?;
             Ok(Arc::new(ChainMember(Rpc::new(chain).stale_reads(stale_reads))) as Arc<dyn Member>)
         }
