@@ -9,7 +9,6 @@ pub(crate) const ROSTER: u64 = 3;
 pub(crate) const SERVICES: u64 = 4;
 pub(crate) const ACCESS: u64 = 5;
 pub(crate) const BLOBS: u64 = 6;
-#[cfg(feature = "net")]
 pub(crate) const EXCHANGE: u64 = 7;
 #[cfg(feature = "net")]
 pub(crate) const CARRY: u64 = 8;
