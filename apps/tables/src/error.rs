@@ -27,10 +27,26 @@ pub enum Error {
         /// The text around the invalid bytes, decoded as Windows-1252.
         excerpt: String,
     },
+    /// The input has the byte order mark of UTF-8, but is not valid UTF-8.
+    #[error(
+        "line {line}: invalid UTF-8 in a file whose byte order mark says UTF-8: save all of it in \
+         one encoding"
+    )]
+    #[non_exhaustive]
+    InvalidMarkedUtf8 {
+        /// The line number, from 1.
+        line: u64,
+    },
+    /// The input is UTF-8, but Windows-1252 was given.
+    #[error(
+        "the text is UTF-8, which --encoding windows-1252 would garble: leave out --encoding, or \
+         save the text with a byte order mark"
+    )]
+    NotWindows1252,
     /// The input has NUL bytes at its start, as UTF-16 without a byte order mark has.
     #[error(
-        "the file has NUL bytes, as UTF-16 without a byte order mark does: save it as \"CSV \
-         UTF-8\", or pass --encoding utf-16le or utf-16be"
+        "the file has NUL bytes, as UTF-32 does, or UTF-16 without a byte order mark: save it as \
+         \"CSV UTF-8\", or pass --encoding utf-16le or utf-16be"
     )]
     UnmarkedUtf16,
     /// The input starts as UTF-16, but is not valid UTF-16.

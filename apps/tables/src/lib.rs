@@ -59,6 +59,6 @@ pub use self::{
     numbers::{Amount, Evidence, is_missing},
     row::{Flaw, OwnedRow, Row},
     table::{BadLine, Entry, Options, Table},
-    text::{Decoder, Encoding, Text, needs_decoder},
+    text::{Decoder, Encoding, Text, needs_decoder, starts_with_nul},
     totals::is_totals_label,
 };

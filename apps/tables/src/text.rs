@@ -122,6 +122,9 @@ pub struct Decoder<R> {
     /// `None` after the end of the text.
     decoder: Option<encoding_rs::Decoder>,
     is_at_start: bool,
+    has_mark: bool,
+    /// Whether all bytes so far are ASCII.
+    is_ascii: bool,
     decoded: Cursor<String>,
     line: u64,
     has_only_cr: bool,
@@ -146,6 +149,8 @@ impl<R: Read> Decoder<R> {
             from,
             decoder: Some(encoding.new_decoder()),
             is_at_start: true,
+            has_mark: false,
+            is_ascii: true,
             decoded: Cursor::default(),
             line: 1,
             has_only_cr: false,
@@ -166,6 +171,13 @@ impl<R: Read> Decoder<R> {
                 return Err(Error::UnmarkedUtf16);
             }
             self.has_only_cr = has_only_cr(text.as_bytes());
+            self.has_mark = encoding_rs::Encoding::for_bom(&bytes).is_some();
+        }
+        if self.is_ascii && !bytes.is_ascii() {
+            self.is_ascii = false;
+            if decoder.encoding() == WINDOWS_1252 && has_utf8_letters(&bytes) {
+                return Err(Error::NotWindows1252);
+            }
         }
         if self.has_only_cr {
             text = text.replace('\r', "\n");
@@ -173,10 +185,12 @@ impl<R: Read> Decoder<R> {
         self.line += count_lines(text.as_bytes());
         if result != DecoderResult::InputEmpty {
             let line = self.line;
-            return Err(if decoder.encoding() == UTF_8 {
-                Error::InvalidUtf8 { line, excerpt: excerpt(&bytes, read.saturating_sub(1)) }
-            } else {
+            return Err(if decoder.encoding() != UTF_8 {
                 Error::InvalidUtf16 { line }
+            } else if self.has_mark {
+                Error::InvalidMarkedUtf8 { line }
+            } else {
+                Error::InvalidUtf8 { line, excerpt: excerpt(&bytes, read.saturating_sub(1)) }
             });
         }
         if is_last {
@@ -211,8 +225,20 @@ pub fn needs_decoder(start: &[u8]) -> Result<bool, Error> {
     Ok(!is_utf8 || starts_with_nul(start) || has_only_cr(start))
 }
 
-/// UTF-16 that is read as UTF-8 is valid, but has a NUL beside each ASCII letter.
-fn starts_with_nul(text: &[u8]) -> bool {
+/// Whether a chunk is UTF-8 beyond ASCII, up to a letter that its end may cut. Windows-1252 would
+/// read that without an error, and garble it.
+fn has_utf8_letters(chunk: &[u8]) -> bool {
+    let valid = match str::from_utf8(chunk) {
+        Ok(_) => chunk.len(),
+        Err(error) if error.error_len().is_none() => error.valid_up_to(),
+        Err(_) => 0,
+    };
+    !chunk[..valid].is_ascii()
+}
+
+/// Whether a text begins as UTF-16 without a byte order mark does. That is valid UTF-8, but has a
+/// NUL beside each ASCII letter.
+pub fn starts_with_nul(text: &[u8]) -> bool {
     matches!(text, [0, 1..=u8::MAX, ..] | [1..=u8::MAX, 0, ..])
 }
 
@@ -277,6 +303,18 @@ mod tests {
         assert!(copied(b"PK\x03\x04", None).unwrap_err().contains("save the sheet"));
         assert!(copied(b"cut off \xc3", None).is_err());
         assert!(copied(b"\xff\xfea\0\n\0b", None).is_err());
+    }
+
+    #[test]
+    fn a_flag_that_contradicts_the_text_is_refused() {
+        let given = Some(Encoding::Windows1252);
+        for lines in [0, CHUNK as usize] {
+            let text = format!("{}Köln", "\n".repeat(lines));
+            assert!(copied(text.as_bytes(), given).unwrap_err().contains("leave out --encoding"));
+        }
+        assert_eq!(copied(b"Zo\xeb", given).unwrap(), "Zoë");
+        let mixed = copied(b"\xef\xbb\xbfa\nK\xf6ln", given).unwrap_err();
+        assert!(mixed.contains("line 2") && mixed.contains("byte order mark"), "{mixed}");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Runs a map on a split.
 //!
-//! `--words` and `--grep` skip the byte order mark of UTF-8, and refuse a file with that of UTF-16.
+//! `--words` and `--grep` skip the byte order mark of UTF-8, refuse UTF-16, and note other bytes
+//! that aren't UTF-8.
 
 use std::{
     io::{BufRead as _, BufReader, Cursor, Read, Write},
@@ -22,6 +23,8 @@ use super::{
 };
 use crate::program::{Format, Function, Map, TaskError};
 
+const NOT_UTF8: &str =
+    "the text isn't UTF-8, so words with such bytes may be missed: see --encoding";
 const SHARED_HEADER: &str = "assumed --format csv: each run of the command gets this header once; \
                              pass --format text if it is data";
 
@@ -207,10 +210,13 @@ impl Mapper<'_> {
         lines: &mut u64,
         sink: &mut impl Sink,
     ) -> Result<()> {
-        match &self.task.program.map {
+        let mut is_utf8 = true;
+        let mut check = |text: &[u8]| is_utf8 &= text.is_ascii() || str::from_utf8(text).is_ok();
+        let mapped = match &self.task.program.map {
             Map::Lines | Map::Command(_) => each_line(text, lines, |line| sink.line(line)),
             Map::Words => {
                 let words = |block: &[u8]| {
+                    check(block);
                     scan::words(block, |words| sink.words(block, words))?;
                     *lines += count_lines(block);
                     Ok(block.len())
@@ -223,6 +229,7 @@ impl Mapper<'_> {
                     None => self.regex.insert(Regex::new(pattern).map_err(TaskError::permanent)?),
                 };
                 each_line(without_mark(piece, text)?, lines, |line| {
+                    check(line);
                     if regex.is_match(line) { sink.line(line) } else { Ok(()) }
                 })
             }
@@ -230,7 +237,11 @@ impl Mapper<'_> {
                 columns::map(self.task, piece, top, text, lines, sink, &mut self.report)
             }
             Map::Function(name) => self.call_function(name, piece, text, lines, sink),
+        };
+        if !is_utf8 {
+            self.report.findings.note(&piece.name, None, NOT_UTF8);
         }
+        mapped
     }
 
     fn call_function(
@@ -339,6 +350,9 @@ fn without_mark(piece: &Piece, mut text: impl Read) -> Result<impl Read> {
         [0xef, 0xbb, 0xbf] => start.clear(),
         [0xff, 0xfe, _] | [0xfe, 0xff, _] => {
             return Err(TaskError::permanent("the text is in UTF-16: save it as UTF-8"));
+        }
+        _ if aether_tables::starts_with_nul(&start) => {
+            return Err(aether_tables::Error::UnmarkedUtf16.into());
         }
         _ => {}
     }

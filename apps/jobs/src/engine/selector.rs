@@ -19,7 +19,7 @@ use crate::{
     program::{Map, Program, TaskError},
 };
 
-const NOT_UTF8: &str = "a key isn't UTF-8, and keeps its bytes: see --encoding";
+const NOT_UTF8: &str = "a key or value isn't UTF-8, and keeps its bytes: see --encoding";
 const AS_WRITTEN: &str = "keys stay as they are written, so numbers like 7.0 and 7 are two keys";
 
 /// A row's cells, by their index among the [wanted columns](Program::wanted_columns).
@@ -89,7 +89,7 @@ pub(super) struct Selector<'a> {
     key: Vec<u8>,
     node_length: usize,
     values: Vec<Option<Decimal>>,
-    /// The first line whose key isn't UTF-8.
+    /// The first line whose key or counted value isn't UTF-8.
     undecoded: Option<u64>,
     /// The first line whose key has a JSON number with a plainer form.
     respellable: Option<u64>,
@@ -199,7 +199,11 @@ impl<'a> Selector<'a> {
             push_escaped(&mut self.key, &row.text(index));
             self.key.push(b'\t');
         }
-        if !self.key.is_ascii() && self.undecoded.is_none() && str::from_utf8(&self.key).is_err() {
+        let is_undecoded = |text: &[u8]| !text.is_ascii() && str::from_utf8(text).is_err();
+        let mut counted = self.roles.values.clone().filter(|_| self.roles.needs.texts);
+        if self.undecoded.is_none()
+            && (is_undecoded(&self.key) || counted.any(|index| is_undecoded(&row.text(index))))
+        {
             self.undecoded = Some(line);
         }
         Ok(())

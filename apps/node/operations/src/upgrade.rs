@@ -20,10 +20,12 @@ const LAST_COMMIT: &str = "d76f7a59";
 /// The settings that keep the last release from starting.
 const NEW_SETTINGS: &[&str] = &["access.open", "access.secret_file", "metrics.trust_network"];
 /// What the last release can't take over, and what a check can't see in the folder.
-const AVOID: &[&str] =
-    &["going back where others can reach the node: that release opens a private \
-    mesh to anybody, and its API to every account of the machine; nodes that have closed their \
-    mesh take it for an outsider"];
+const AVOID: &[&str] = &[
+    "going back where others can reach the node: that release opens a private mesh to anybody, and \
+     its API to every account of the machine; nodes that have closed their mesh take it for an \
+     outsider",
+    "pipelines with --encoding utf-16le or utf-16be, which that release can't read",
+];
 
 /// The latest versions in `store/FORMAT` and `blobs/FORMAT`. The last release has the same, and a
 /// test fails when they change.

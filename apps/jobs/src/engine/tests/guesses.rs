@@ -109,6 +109,11 @@ fn contents_decide_the_format_and_flags_the_encoding() {
     assert!(job.run().unwrap().notes[0].contains("--encoding"));
     job.program.query.hints.encoding = Some(Encoding::Windows1252);
     assert_eq!(job.text(), "Zoë\t2\n");
+    let mut job = Fixture::new(columns("", "k"), folds("distinct")).file("a", b"k\nZo\xeb\n");
+    assert!(job.run().unwrap().notes[0].contains("--encoding"));
+    job.program.query.hints.encoding = Some(Encoding::Windows1252);
+    job.write("a", "k\nZoë\n".as_bytes());
+    job.fails_with("leave out --encoding");
 }
 
 #[test]

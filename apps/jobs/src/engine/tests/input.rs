@@ -30,6 +30,10 @@ fn a_byte_order_mark_is_no_part_of_a_word_or_a_match() {
         }
         job.write("a", b"\xff\xfet\0o\0");
         job.fails_with("UTF-16");
+        job.write("a", b"t\0o\0");
+        job.fails_with("UTF-16");
+        job.write("a", b"K\xf6ln\n");
+        assert!(job.run().unwrap().notes[0].contains("--encoding"));
     }
 }
 
