@@ -68,6 +68,9 @@ use crate::log::proto::{
 const MAX_PENDING_BYTES: usize = 16 << 20;
 /// Maximum number of edits drafted together, that is, converted to the operations of new entries.
 const MAX_EDITS: usize = 16_384;
+/// The most bytes of keys and values that several requests share an entry with. One live value
+/// keeps its whole entry from a checkpoint.
+const MAX_SHARED_BYTES: usize = 4 << 10;
 /// Maximum number of edits waiting to be drafted. Above this, no more requests are read.
 const MAX_QUEUED_EDITS: usize = 4 * MAX_EDITS;
 /// Minimum number of a space's edits to draft while a commit is in flight: enough to amortize the
@@ -441,13 +444,27 @@ impl Driver {
         }
     }
 
-    /// Combines the edits of all waiting writers, so that they share an entry.
+    /// Drafts the waiting requests of a space, up to `MAX_EDITS`.
     fn draft(&mut self, space: SpaceId) {
-        let Some(open) = self.spaces.get_mut(&space) else { return };
+        let mut drafted = 0;
+        while drafted < MAX_EDITS && self.pending.bytes < MAX_PENDING_BYTES {
+            let Some(count) = self.draft_next(space) else { break };
+            drafted += count.max(1);
+        }
+    }
+
+    /// Drafts the next request, and the small ones that can share its entry. Returns the number of
+    /// edits, or `None` if no request waits.
+    fn draft_next(&mut self, space: SpaceId) -> Option<usize> {
+        let open = self.spaces.get_mut(&space).filter(|open| !open.edits.is_empty())?;
         open.last_token += 1;
-        let (token, mut edits, mut replies) = (open.last_token, Vec::new(), Vec::new());
+        let token = open.last_token;
+        let mut edits = Vec::new();
+        let mut replies = Vec::new();
+        let mut bytes = 0;
         while let Some((next, _)) = open.edits.front() {
-            if !edits.is_empty() && edits.len() + next.len() > MAX_EDITS {
+            bytes += next.iter().map(|edit| edit.size()).sum::<usize>();
+            if !replies.is_empty() && bytes > MAX_SHARED_BYTES {
                 break;
             }
             let Some((next, reply)) = open.edits.pop_front() else { break };
@@ -456,7 +473,9 @@ impl Driver {
             replies.push((next, reply));
         }
         open.waiting.insert(token, replies);
+        let count = edits.len();
         self.handle(space, Input::Edit { token, edits });
+        Some(count)
     }
 
     fn reply_to_writers(

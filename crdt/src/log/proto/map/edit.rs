@@ -96,6 +96,12 @@ impl Edit {
         &self.key
     }
 
+    /// Returns the bytes of the key and the value, and at least 1.
+    pub fn size(&self) -> usize {
+        let value = if let Action::Put(value) = &self.action { value.len() } else { 0 };
+        (self.key.len() + value).max(1)
+    }
+
     /// Returns the action.
     pub const fn action(&self) -> &Action {
         &self.action
