@@ -33,15 +33,18 @@
 //! |---|---|---|
 //! | a struct, a map with string keys | a map | merged field by field; fields unknown to the type are left unchanged |
 //! | a `Vec` of a type with a `#[key]` | a list | merged: items are matched by key, and merge field by field |
-//! | a `Vec` of a type without | a list | items are matched by index, so inserting one overwrites all after it. Give them keys |
+//! | a `Vec` of a type without | a list | merged: items are matched by content, and merge field by field |
 //! | [`MovableList`] | a list of ranks and values | merged: items merge field by field, also while they are moved |
 //! | [`Text`] | a text | merged character by character |
 //! | [`Counter`] | a counter | the sum |
 //! | any other value, including `String` | a value | one wins; the other is retained as a [conflict](View::conflicts) until the field is written again |
 //!
+//! Lists, texts, maps and structs that two writers each create at the same key are read as one.
+//! Structs stay apart if they began with different values, and so do tuples, counters and
+//! replacements of another object. What is then left out is a [`HiddenEdit`].
+//!
 //! A `Vec` has no move: an item that changes its place is deleted and recreated, so concurrent
-//! writes to it are lost. Use a [`MovableList`] for what users reorder. All items of a `Vec`
-//! between the first and last difference are compared pairwise.
+//! writes to it are hidden too. Use a [`MovableList`] for what users reorder.
 
 #[doc(no_inline)]
 pub use autosurgeon::{Hydrate, Reconcile};
@@ -58,6 +61,7 @@ pub use crate::documents::proto::{
     },
     copy::Source,
     edit::{Edit, EditError},
+    hidden::{HiddenCause, HiddenEdit},
     patch::{Patch, PatchAction, PatchMismatch},
     state::Origin,
     template::{TEXT, Template},

@@ -46,6 +46,8 @@ mod task;
 mod tests;
 #[cfg(feature = "net")]
 mod tokens;
+#[cfg(feature = "net")]
+mod typed;
 
 #[cfg(feature = "net")]
 pub use self::{

@@ -10,7 +10,6 @@ use std::{
 };
 
 use aether_store::ReadError;
-use autosurgeon::{Hydrate, Reconcile};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
 use super::{
@@ -56,7 +55,7 @@ use crate::{
 pub struct Document {
     pub(super) space: Space,
     pub(super) listing: Arc<Listing>,
-    template: Arc<Template>,
+    pub(super) template: Arc<Template>,
     pub(super) collection: Collection,
     commands: mpsc::Sender<Command>,
     patches: EventSource<DocumentEvent>,
@@ -324,52 +323,6 @@ impl Document {
         Ok(self.view(|view| view.content(ObjId::Root)).await??)
     }
 
-    /// Reads the entire document as an application type. See [`document`]. Absent fields that the
-    /// template's [migrations](Template::migrate) add read as their defaults.
-    ///
-    /// # Errors
-    /// The document can't be opened, doesn't match the type, or has
-    /// [another template](Self::check_template).
-    ///
-    /// [`document`]: crate::document#your-own-types
-    pub async fn read<T: Hydrate + Send + 'static>(&self) -> Result<T, DocumentError> {
-        let template = self.template.clone();
-        let listing = self.listing.clone();
-        self.view(move |view| {
-            listing.check_template()?;
-            let value = view.hydrate_with(&template)?;
-            listing.on_read(template.hidden_field(view).ok().flatten());
-            Ok(value)
-        })
-        .await?
-    }
-
-    /// Edits the document as an application type. Only the closure's modifications are written, and
-    /// they merge with concurrent writes as described in [`document`]. Atomic, like
-    /// [`change`](Self::change).
-    ///
-    /// # Errors
-    /// Fails if the closure fails, and with the errors of [`read`](Self::read) and
-    /// [`change`](Self::change).
-    ///
-    /// [`document`]: crate::document#your-own-types
-    pub async fn update<T, R>(
-        &self,
-        update: impl FnOnce(&mut T) -> Result<R, EditError> + Send + 'static,
-    ) -> Result<R, ChangeError>
-    where
-        T: Hydrate + Reconcile,
-        R: Send + 'static,
-    {
-        let template = self.template.clone();
-        let listing = self.listing.clone();
-        self.run(move |open_doc| {
-            listing.check_template()?;
-            Ok(open_doc.update(&template, update)?)
-        })
-        .await?
-    }
-
     /// Creates the lists, texts, maps and counters that the template's
     /// [migrations](Template::migrate) add, so that [`change`](Self::change) and drafts can edit
     /// them. Replicas that do so concurrently create the same objects. [`read`](Self::read) and
@@ -413,12 +366,28 @@ impl Document {
 
     /// Undoes this process's latest edit that isn't undone yet, and returns whether there was one.
     /// Edits to one object within half a second of each other are undone together. Other authors'
-    /// edits are preserved. Edits made before the document was last opened can't be undone.
+    /// edits are preserved. Edits can be undone for as long as the document has a handle.
     ///
     /// # Errors
     /// As [`change`](Self::change).
     pub async fn undo(&self) -> Result<bool, ChangeError> {
         Ok(self.run(OpenDocument::undo).await??)
+    }
+
+    /// Whether there is an edit to [undo](Self::undo). Others may have overwritten it since.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn can_undo(&self) -> Result<bool, DocumentError> {
+        self.run(|open_doc| open_doc.can_undo()).await
+    }
+
+    /// Whether there is an undo to [redo](Self::redo).
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn can_redo(&self) -> Result<bool, DocumentError> {
+        self.run(|open_doc| open_doc.can_redo()).await
     }
 
     /// Ends the current undo group, so later edits are undone separately even without a pause.

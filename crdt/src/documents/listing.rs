@@ -2,7 +2,7 @@
 
 use aether_store::ReadError;
 
-use super::{DocumentError, names};
+use super::{DocumentError, names, proto::hidden::HiddenEdit};
 use crate::{
     log::proto::{
         directory::{self, DOCUMENTS, RECORDS, Record},
@@ -77,9 +77,9 @@ impl Listing {
         }
     }
 
-    /// Warns of a field that a typed read has found to hide another, or ends that warning.
-    pub(super) fn on_read(&self, hidden_field: Option<String>) {
-        self.space.document_names().set_hidden(&self.record.name, hidden_field);
+    /// Warns of the edits that a read has found to be hidden, or ends that warning.
+    pub(super) fn on_read(&self, hidden: &[HiddenEdit]) {
+        self.space.document_names().set_hidden(&self.record.name, hidden);
     }
 
     /// Called when the document's task ends.

@@ -1,6 +1,6 @@
 //! An open document: held in memory and kept up to date with the store.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use aether_core::{
     Time,
@@ -17,11 +17,12 @@ use super::{
     proto::{
         ActorId, ChangeHash,
         body::{Broken, Settings},
-        content::TextUnit,
+        content::{ObjId, TextUnit},
         draft,
         edit::{Edit, EditError},
         state::{Config, Document, LogReader, Output, Received},
         template::{self, Template},
+        undo::History,
         view::View,
         weight::DEFAULT_LIMIT,
     },
@@ -372,6 +373,13 @@ impl OpenDocument {
         Ok(self.log.catch_up(now, self.context.space.storage(), &mut self.state)?)
     }
 
+    /// Receives all stored entries, and applies them at once.
+    pub(super) fn apply_stored(&mut self) -> Result<(), DocumentError> {
+        self.catch_up(self.now)?;
+        self.state.settle();
+        Ok(())
+    }
+
     /// Brings back those of these changes that were revoked, since a local change builds on them.
     fn revive(&mut self, changes: Vec<ChangeHash>) -> Result<(), DocumentError> {
         Ok(self.log.revive(self.now, self.context.space.storage(), &mut self.state, changes)?)
@@ -411,9 +419,10 @@ impl OpenDocument {
     pub(super) fn update<T: Hydrate + Reconcile, R>(
         &mut self,
         template: &Template,
+        object: ObjId,
         modify: impl FnOnce(&mut T) -> Result<R, EditError>,
     ) -> Result<R, EditError> {
-        self.state.update(self.now, self.wall, template, modify).ok_or(Broken)?
+        self.state.update_at(self.now, self.wall, template, object, modify).ok_or(Broken)?
     }
 
     pub(super) fn migrate(&mut self, template: &Template) -> Result<(), EditError> {
@@ -430,6 +439,22 @@ impl OpenDocument {
 
     pub(super) fn undo(&mut self) -> Result<bool, EditError> {
         self.state.undo(self.now, self.wall).unwrap_or(Ok(false))
+    }
+
+    pub(super) fn can_undo(&self) -> bool {
+        self.state.can_undo()
+    }
+
+    pub(super) const fn can_redo(&self) -> bool {
+        self.state.can_redo()
+    }
+
+    pub(super) fn take_history(&mut self) -> History {
+        self.state.replace_history(History::new(Duration::ZERO))
+    }
+
+    pub(super) fn resume_history(&mut self, history: History) {
+        self.state.replace_history(history);
     }
 
     pub(super) fn undo_barrier(&mut self) {

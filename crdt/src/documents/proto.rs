@@ -2,7 +2,7 @@
 //!
 //! In reading order: the format of a [`change`]; validation against its causal past,
 //! [`rules`] and [`weight`]; the in-memory document, [`body`]; reading and writing, [`content`],
-//! [`view`], [`edit`], [`typed`], [`patch`] and [`anchor`]; undoing local edits, [`undo`];
+//! [`view`], [`edit`], [`typed`], [`hidden`], [`patch`] and [`anchor`]; undoing local edits, [`undo`];
 //! branches, [`draft`]; the lifecycle, [`state`]; initial content, [`template`]; added fields,
 //! [`migration`]; and copying, [`copy`]. [`op`] describes how entries carry changes.
 
@@ -10,9 +10,11 @@ pub mod anchor;
 pub mod body;
 pub mod content;
 pub mod copy;
+mod creation;
 mod diff;
 pub mod draft;
 pub mod edit;
+pub mod hidden;
 mod index;
 pub mod migration;
 mod order;

@@ -36,12 +36,14 @@ use super::{
         edit::EditError,
         state::Output,
         template::Template,
+        undo::History,
     },
 };
 use crate::{
     log::proto::{entry::Collection, id::FeedId, store},
     replication::{
-        EventSource, LOAD_BUDGET_MIB, Request, Space, SpaceEvent, WriteFailed, Written, wall,
+        EventSource, LOAD_BUDGET_MIB, Request, Space, SpaceEvent, WriteFailed, Writer, Written,
+        wall,
     },
 };
 
@@ -133,6 +135,8 @@ struct DocumentTask {
     /// The space's events; `None` once the space is left.
     events: Option<broadcast::Receiver<SpaceEvent>>,
     open_doc: Option<Box<OpenDocument>>,
+    /// The undo history while the document is unloaded, and the writer that it is valid for.
+    history: Option<(Writer, History)>,
     slots: ActorSlots,
     clock: Clock,
     /// The time of the last use.
@@ -180,6 +184,7 @@ impl DocumentTask {
             template,
             patches,
             open_doc: None,
+            history: None,
             slots: ActorSlots::default(),
             clock: Clock::start(),
             last_used: Time::ZERO,
@@ -339,6 +344,9 @@ impl DocumentTask {
                 !matches!(output, Output::Append(..)),
                 "opening a document produces no edits"
             );
+        }
+        if let Some((_, history)) = self.history.take().filter(|(earlier, _)| *earlier == writer) {
+            open_doc.resume_history(history);
         }
         self.open_doc = Some(Box::new(open_doc));
         self.feed = Some(writer.feed);
@@ -632,8 +640,9 @@ impl DocumentTask {
 
     /// Unloads the fully durable document and stores its snapshot.
     async fn close(&mut self) {
-        let Some(open_doc) = self.open_doc.take() else { return };
+        let Some(mut open_doc) = self.open_doc.take() else { return };
         let writer = open_doc.writer();
+        self.history = Some((writer, open_doc.take_history()));
         let closed = aether_task::spawn_blocking(move || open_doc.close()).await;
         if let Ok(Some(file)) = closed {
             let (space, document) = (self.space.id(), self.collection);

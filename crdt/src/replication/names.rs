@@ -7,7 +7,10 @@ use std::{
 
 use super::unlisted::UnlistedTemplates;
 use super::{Problem, ProblemKind};
-use crate::log::proto::{directory::Record, entry::Collection};
+use crate::{
+    documents::proto::hidden::HiddenEdit,
+    log::proto::{directory::Record, entry::Collection},
+};
 
 /// Maximum number of names that a space warns about.
 const MAX_CLASHES: usize = 16;
@@ -20,7 +23,7 @@ pub(crate) struct DocumentNames {
     /// The documents in use, which may have edits that aren't stored yet.
     pub(crate) in_use: BTreeMap<Collection, Record>,
     clashes: BTreeSet<String>,
-    /// The path of a field that hides another, by the name of its document.
+    /// The warning about a document's hidden edits, by its name.
     hidden: BTreeMap<String, String>,
 }
 
@@ -42,30 +45,33 @@ impl DocumentNames {
         self.clashes.insert(name.to_owned());
     }
 
-    /// Records which field of a document was last seen to hide another.
-    pub(crate) fn set_hidden(&mut self, name: &str, path: Option<String>) {
-        let Some(path) = path else { return drop(self.hidden.remove(name)) };
-        if self.hidden.len() < MAX_CLASHES && !self.hidden.contains_key(name) {
-            tracing::warn!("{}", hidden_warning(name, &path));
-            self.hidden.insert(name.to_owned(), path);
+    /// Records the edits that were hidden when a document was last read.
+    pub(crate) fn set_hidden(&mut self, name: &str, hidden: &[HiddenEdit]) {
+        let Some(first) = hidden.first() else { return drop(self.hidden.remove(name)) };
+        let is_known = self.hidden.contains_key(name);
+        if !is_known && self.hidden.len() >= MAX_CLASHES {
+            return;
         }
+        if !is_known {
+            // The content stays out of the log.
+            tracing::warn!(document = name, count = hidden.len(), "a merge hides edits");
+        }
+        self.hidden.insert(name.to_owned(), hidden_warning(name, first, hidden.len()));
     }
 
     pub(super) fn problems(&self) -> Vec<Problem> {
         let problem = |kind, message| Problem { kind, peer: None, message };
         let clash = |name: &String| problem(ProblemKind::OtherTemplate, warning(name));
-        let hidden = |(name, path): (&String, &String)| {
-            problem(ProblemKind::HiddenField, hidden_warning(name, path))
-        };
-        self.clashes.iter().map(clash).chain(self.hidden.iter().map(hidden)).collect()
+        let hidden = |warning: &String| problem(ProblemKind::HiddenField, warning.clone());
+        self.clashes.iter().map(clash).chain(self.hidden.values().map(hidden)).collect()
     }
 }
 
-fn hidden_warning(name: &str, path: &str) -> String {
+fn hidden_warning(name: &str, first: &HiddenEdit, count: usize) -> String {
+    let more = if count > 1 { format!(", and {} more", count - 1) } else { String::new() };
     format!(
-        "the field {path:?} of the document {name:?} was created twice, and one hides the other: \
-         read both with `View::conflicts` and put the field again; keep a field's default the \
-         same in all versions"
+        "a merge hides an edit of the document {name:?}: {first}{more}; read all with \
+         `Document::hidden_edits`, copy what you need, and discard them"
     )
 }
 

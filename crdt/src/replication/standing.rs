@@ -65,7 +65,7 @@ pub enum ProblemKind {
     Keeper,
     /// Keys of a private space are missing, so reads may miss data.
     Locked,
-    /// A field of a document that was read was created twice, and one hides the other.
+    /// A merge hides an edit of a document that was read.
     HiddenField,
 }
 

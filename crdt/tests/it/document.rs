@@ -2,9 +2,12 @@
 
 mod authors;
 mod copy;
+mod device;
 mod draft;
 mod edits;
 mod layers;
+mod merges;
+mod merges_generated;
 mod migrations;
 mod refused;
 mod state;

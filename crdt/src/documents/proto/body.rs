@@ -20,10 +20,12 @@
 //!
 //! [index]: super::Index
 
+mod cache;
 mod fork;
 mod indexed;
 mod patches;
 mod pending;
+mod removals;
 mod transaction;
 mod types;
 
@@ -37,6 +39,8 @@ use automerge::{
     transaction::{CommitOptions, OwnedTransaction},
 };
 
+use cache::Cache;
+pub(super) use cache::{Object, Values};
 use indexed::Indexed;
 use pending::Pending;
 pub use types::{Broken, CommitError, Committed, LoadError, Refused, Settings};
@@ -68,6 +72,7 @@ pub struct Body {
     /// The highest operation number among the accepted changes.
     accepted_op: u32,
     pending: Pending,
+    cache: Cache,
 }
 
 impl std::fmt::Debug for Body {
@@ -99,6 +104,7 @@ impl Body {
             touched: Touched::default(),
             accepted_op: 0,
             pending: Pending::default(),
+            cache: Cache::default(),
         }
     }
 
@@ -128,6 +134,10 @@ impl Body {
     /// Returns the settings that the document was opened with.
     pub const fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    pub(super) const fn cache(&self) -> &Cache {
+        &self.cache
     }
 
     /// Returns the number of pending operations.
@@ -185,8 +195,8 @@ impl Body {
         covers: impl Fn(&ChangeHash) -> bool,
     ) -> Result<(Change<'b>, Option<u32>), Refused> {
         let change = Change::decode(bytes, actor).map_err(Refused::Malformed)?;
-        let index = &mut self.indexed_mut().map_err(Refused::Broken)?.index;
-        let last_op = index.accept(&change, limit, covers).map_err(Refused::Void)?;
+        let indexed = self.indexed_mut().map_err(Refused::Broken)?;
+        let last_op = indexed.accept(&change, limit, covers).map_err(Refused::Void)?;
         Ok((change, last_op))
     }
 
@@ -198,8 +208,7 @@ impl Body {
         if self.accepted.is_empty() {
             return if self.is_broken() { Err(Broken) } else { Ok(Vec::new()) };
         }
-        let touched = std::mem::take(&mut self.touched);
-        let before = Baseline::of(self, touched)?;
+        let before = Baseline::of(self, self.touched.clone())?;
         self.apply_quietly()?;
         before.diff(self)
     }
@@ -209,7 +218,7 @@ impl Body {
         if self.accepted.is_empty() {
             return if self.is_broken() { Err(Broken) } else { Ok(()) };
         }
-        self.touched = Touched::default();
+        std::mem::take(&mut self.touched).objects().for_each(|id| self.cache.objects.remove(id));
         let changes = std::mem::take(&mut self.accepted);
         let mut document = self.take_document()?;
         guarded(|| document.apply_changes(changes))?.map_err(|_| Broken)?;
@@ -272,6 +281,7 @@ impl Body {
                 Ok(Some(Committed { hash, bytes: change.raw_bytes().to_vec() }))
             }
             Err(refused) => {
+                self.cache = Cache::default();
                 self.core = Core::Idle(self.without(&document, &change)?);
                 Err(CommitError::Refused(refused))
             }

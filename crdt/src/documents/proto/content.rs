@@ -172,6 +172,25 @@ impl Scalar {
         }
     }
 
+    /// Like `==`, but a NaN is the same as itself.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self == other
+            || matches!((self, other), (Self::F64(a), Self::F64(b)) if a.is_nan() && b.is_nan())
+    }
+
+    /// Whether it is the value that a field of its type has before anybody sets it.
+    pub(super) fn is_blank(&self) -> bool {
+        match self {
+            Self::Null => true,
+            Self::Boolean(value) => !value,
+            Self::Uint(value) => *value == 0,
+            Self::Int(value) | Self::Counter(value) | Self::Timestamp(value) => *value == 0,
+            Self::F64(value) => *value == 0.0,
+            Self::Str(value) => value.is_empty(),
+            Self::Bytes(value) => value.is_empty(),
+        }
+    }
+
     /// Returns a lower bound on the encoded size. Under rule A3, a change with more bytes may have
     /// more operations.
     pub(super) const fn bytes(&self) -> usize {

@@ -14,7 +14,7 @@ pub(super) struct Step {
 
 /// Returns the replacements in order; everything between them is equal. O(old + new) if the
 /// sequences differ in one range, otherwise O((old + new) × differences) and at most 4 MB.
-pub(super) fn diff<T: PartialEq>(old: &[T], new: &[T]) -> Vec<Step> {
+pub(super) fn diff<T: PartialEq<U>, U>(old: &[T], new: &[U]) -> Vec<Step> {
     let head = old.iter().zip(new).take_while(|(one, other)| one == other).count();
     let (old_rest, new_rest) = (&old[head..], &new[head..]);
     let pairs = old_rest.iter().rev().zip(new_rest.iter().rev());
@@ -36,7 +36,7 @@ pub(super) fn diff<T: PartialEq>(old: &[T], new: &[T]) -> Vec<Step> {
 
 /// Finds the furthest point on each diagonal for each edit distance, then backtracks. Returns
 /// `None` if there are too many differences.
-fn myers<T: PartialEq>(old: &[T], new: &[T]) -> Option<Vec<Step>> {
+fn myers<T: PartialEq<U>, U>(old: &[T], new: &[U]) -> Option<Vec<Step>> {
     let max = (old.len() + new.len()).min(MAX_DIFFERENCES);
     // `reached[k]` is the index into `old` on diagonal k - max - 1.
     let mut reached = vec![0_usize; 2 * max + 3];

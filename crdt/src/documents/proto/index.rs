@@ -296,6 +296,25 @@ impl Index {
         Some(self.objects.get(&self.id(made)?)?.depth)
     }
 
+    /// Returns the object that holds an object, unless that is the root.
+    pub(super) fn parent(&self, made: OpRef) -> Option<OpRef> {
+        let span = self.logs.get(self.id(made)?.log as usize)?.rows.find(made.counter)?;
+        let Id { log, counter } = Some(span.object).filter(|object| *object != Id::NONE)?;
+        Some(OpRef { counter, actor: self.logs.get(log as usize)?.actor })
+    }
+
+    /// Returns how many of an actor's changes are a change or in its past.
+    pub(super) fn seen_by(&self, change: &ChangeHash, actor: &ActorId) -> u32 {
+        let Some((&(log, seq), other)) = self.changes.get(change).zip(self.log_of(actor)) else {
+            return 0;
+        };
+        if log == other {
+            return seq;
+        }
+        let steps = self.logs[log as usize].clock.get(&other).map_or(&[][..], Vec::as_slice);
+        steps[..steps.partition_point(|(at, _)| *at <= seq)].last().map_or(0, |(_, seen)| *seen)
+    }
+
     /// Returns the element of `object` that an operation created or wrote to; `None` for marks.
     pub(super) fn element(&self, object: ObjId, op: OpRef) -> Option<OpRef> {
         let object = match object {

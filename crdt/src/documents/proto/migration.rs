@@ -43,7 +43,7 @@ use autosurgeon::Reconcile;
 pub(super) use self::derive::derive;
 use super::{
     Kind,
-    content::{Content, Node, ObjId, Scalar},
+    content::{Content, Node, ObjId, Prop, Scalar},
     edit::EditError,
     template::Template,
     typed::{self, ShapeError},
@@ -105,7 +105,7 @@ impl Template {
     /// The template still opens the same documents. A field that a document lacks reads as its
     /// default, and isn't written until it is modified.
     ///
-    /// The default of a list, text, map or counter must be the same in all versions. If several
+    /// Keep a counter's default the same in all versions. If several
     /// migrations have a field, the first one counts. Texts must be this crate's
     /// [`Text`](typed::Text).
     ///
@@ -149,24 +149,6 @@ fn has_nan(content: &Content) -> bool {
         Content::Map(map) => map.values().any(has_nan),
         Content::List(items) => items.iter().any(has_nan),
         Content::Text(_) => false,
-    }
-}
-
-/// Returns what a `*` stands for.
-fn items_of(view: &View<'_>, kind: Kind, object: ObjId) -> Result<Vec<Node>, ViewError> {
-    Ok(match kind {
-        Kind::Map => view.entries(object)?.into_iter().map(|(_, node)| node).collect(),
-        Kind::List => view.items(object)?,
-        Kind::Text => Vec::new(),
-    })
-}
-
-#[cfg(feature = "net")]
-impl Template {
-    /// Returns the path of a migrated field that was created twice, as by versions with different
-    /// defaults. One of the two hides the other, with its edits.
-    pub(crate) fn hidden_field(&self, view: &View<'_>) -> Result<Option<String>, ViewError> {
-        self.fields.hidden(view, &Node::Object(Kind::Map, ObjId::Root))
     }
 }
 
@@ -223,61 +205,58 @@ impl Fields {
 
     /// Finds the fields that a document lacks. Visits only the migrated places.
     pub(super) fn gaps(&self, view: &View<'_>) -> Result<Gaps, ViewError> {
+        self.gaps_at(view, &[], &[ObjId::Root])
+    }
+
+    /// Finds the fields that are absent in and below the objects at a path.
+    pub(super) fn gaps_at(
+        &self,
+        view: &View<'_>,
+        path: &[Prop],
+        objects: &[ObjId],
+    ) -> Result<Gaps, ViewError> {
+        let mut all = vec![(self, Cause::Migration)];
+        for step in path {
+            let below = all.into_iter().flat_map(|(fields, cause)| {
+                let named = if let Prop::Key(key) = step { fields.named.get(key) } else { None };
+                let each = fields.each.as_deref().map(|each| (each, Cause::ItemMigration));
+                each.into_iter().chain(named.map(|named| (named, cause)))
+            });
+            all = below.collect();
+        }
         let mut gaps = Gaps::new();
-        self.find(view, &Node::Object(Kind::Map, ObjId::Root), Cause::Migration, &mut gaps)?;
+        for (fields, cause) in all {
+            objects.iter().try_for_each(|object| fields.find(view, *object, cause, &mut gaps))?;
+        }
         Ok(gaps)
     }
 
     fn find(
         &self,
         view: &View<'_>,
-        node: &Node,
+        id: ObjId,
         cause: Cause,
         gaps: &mut Gaps,
     ) -> Result<(), ViewError> {
-        let Node::Object(kind, object) = *node else { return Ok(()) };
-        if let Some(each) = &self.each {
-            let items = items_of(view, kind, object)?;
-            items.iter().try_for_each(|item| each.find(view, item, Cause::ItemMigration, gaps))?;
-        }
-        if kind != Kind::Map {
+        if self.is_empty() {
             return Ok(());
         }
-        for (key, field) in &self.named {
-            if let Some(inner) = view.get(object, key.as_str())? {
-                field.find(view, &inner, cause, gaps)?;
+        let object = view.object(id)?;
+        if let Some(each) = &self.each {
+            for item in object.values().flatten().filter_map(|(node, _)| node.object()) {
+                each.find(view, item, Cause::ItemMigration, gaps)?;
+            }
+        }
+        for (key, field) in self.named.iter().filter(|_| object.kind() == Kind::Map) {
+            if let Some(values) = object.at_key(key) {
+                let mut inner = values.iter().filter_map(|(node, _)| node.object());
+                inner.try_for_each(|inner| field.find(view, inner, cause, gaps))?;
             } else if let Some(initial) = field.initial.clone() {
                 let mut default = initial.clone();
                 field.complete(&mut default);
-                gaps.insert((object, key.clone()), Gap { default, initial, cause });
+                gaps.insert((id, key.clone()), Gap { default, initial, cause });
             }
         }
         Ok(())
-    }
-
-    #[cfg(feature = "net")]
-    fn hidden(&self, view: &View<'_>, node: &Node) -> Result<Option<String>, ViewError> {
-        let Node::Object(kind, object) = *node else { return Ok(None) };
-        if let Some(each) = &self.each {
-            for item in items_of(view, kind, object)? {
-                if let Some(path) = each.hidden(view, &item)? {
-                    return Ok(Some(format!("{EACH}/{path}")));
-                }
-            }
-        }
-        for (key, field) in self.named.iter().filter(|_| kind == Kind::Map) {
-            if field.initial.as_ref().is_some_and(|initial| !is_mergeable(initial)) {
-                continue;
-            }
-            let path = match &view.conflicts(object, key.as_str())?[..] {
-                [] => None,
-                [(only, _)] => field.hidden(view, only)?.map(|path| format!("{key}/{path}")),
-                _ => Some(key.clone()),
-            };
-            if path.is_some() {
-                return Ok(path);
-            }
-        }
-        Ok(None)
     }
 }

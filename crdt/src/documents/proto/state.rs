@@ -222,6 +222,22 @@ impl Document {
         self.revert(now, wall, History::redo_by)
     }
 
+    /// Exchanges the undo history, so that it can outlast an unloading. No change that it refers to
+    /// may have been invalidated since.
+    pub const fn replace_history(&mut self, history: History) -> History {
+        std::mem::replace(&mut self.history, history)
+    }
+
+    /// Whether there is an edit to undo.
+    pub fn can_undo(&self) -> bool {
+        !self.history.is_empty()
+    }
+
+    /// Whether there is an undo to revert.
+    pub const fn can_redo(&self) -> bool {
+        self.history.redoable() > 0
+    }
+
     /// Ends the current undo group, so that later edits are undone separately.
     pub const fn undo_barrier(&mut self) {
         self.history.barrier();

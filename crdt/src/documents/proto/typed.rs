@@ -56,19 +56,33 @@
 //! `autosurgeon::Text` works too, but a hydrated one can't be moved elsewhere in the document
 //! (autosurgeon panics). A moved `autosurgeon::Counter` loses its previous value.
 
+mod align;
 mod defaults;
-mod doc;
+mod merged;
 mod movable;
+mod part;
+mod reader;
+mod shape;
 mod types;
 mod unknown;
 mod update;
+mod writer;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt};
 
-use autosurgeon::{Hydrate, HydrateError, Reconcile, ReconcileError};
+use autosurgeon::{Hydrate, Reconcile};
 
-pub(super) use self::update::{Unwritten, Update};
-use self::{defaults::Defaults, doc::Doc};
+use self::{
+    defaults::Defaults,
+    part::Part,
+    reader::{Context, Reader},
+    writer::{Place, Writer},
+};
+pub(super) use self::{
+    merged::choose,
+    movable::RANK,
+    update::{Unwritten, Update},
+};
 pub use self::{
     movable::MovableList,
     types::{Counter, Text},
@@ -77,9 +91,39 @@ use super::{
     body::Body,
     content::{ObjId, Prop},
     edit::{Edit, EditError},
+    hidden::HiddenEdit,
     template::Template,
     view::{View, ViewError},
 };
+
+/// Implements a `Reconciler`'s methods for plain values by its own method `scalar`.
+macro_rules! scalar_methods {
+    () => {
+        super::scalar_methods!(boolean: bool, u64: u64, i64: i64, f64: f64);
+
+        fn none(&mut self) -> std::result::Result<(), Self::Error> {
+            self.scalar(Scalar::Null)
+        }
+
+        fn bytes<B: AsRef<[u8]>>(&mut self, value: B) -> std::result::Result<(), Self::Error> {
+            self.scalar(value.as_ref().to_vec())
+        }
+
+        fn timestamp(&mut self, value: i64) -> std::result::Result<(), Self::Error> {
+            self.scalar(Scalar::Timestamp(value))
+        }
+
+        fn str<S: AsRef<str>>(&mut self, value: S) -> std::result::Result<(), Self::Error> {
+            self.scalar(value.as_ref())
+        }
+    };
+    ($($method:ident: $type:ty),+) => {$(
+        fn $method(&mut self, value: $type) -> std::result::Result<(), Self::Error> {
+            self.scalar(value)
+        }
+    )+};
+}
+use scalar_methods;
 
 /// An error reading a typed value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,7 +147,23 @@ pub struct ShapeError {
     pub reason: String,
 }
 
+/// Returns the keys and indices of a path, separated by slashes.
+pub(super) fn path_text(steps: &[(ObjId, Prop)]) -> String {
+    let step = |(_, prop): &(ObjId, Prop)| match prop {
+        Prop::Key(key) => key.clone(),
+        Prop::Index(index) => index.to_string(),
+    };
+    steps.iter().map(step).collect::<Vec<_>>().join("/")
+}
+
 impl ShapeError {
+    /// Describes a mismatch at a key or index, or else at the root.
+    fn at(view: &View<'_>, place: Option<(ObjId, Prop)>, reason: &dyn fmt::Display) -> Self {
+        let path = place.and_then(|last| Some([view.ancestry(last.0).ok()?, vec![last]].concat()));
+        let place = path.map_or_else(|| "the root".to_owned(), |path| path_text(&path));
+        Self { place, reason: reason.to_string() }
+    }
+
     fn empty() -> Self {
         let reason = "the document is empty; open it with `Space::document_from` and a \
                       `Template::of` the initial value, the same on every node";
@@ -126,7 +186,7 @@ impl View<'_> {
     /// # Errors
     /// The document doesn't match the type, or can't be read.
     pub fn hydrate<T: Hydrate>(&self) -> Result<T, TypedError> {
-        Doc::new(self).read(|doc| autosurgeon::hydrate(doc))
+        self.hydrate_with(&Template::empty())
     }
 
     /// Reads the document as a typed value, with the defaults of a template's
@@ -135,10 +195,32 @@ impl View<'_> {
     /// # Errors
     /// The document doesn't match the type, or can't be read.
     pub fn hydrate_with<T: Hydrate>(&self, template: &Template) -> Result<T, TypedError> {
-        let mut doc = Doc::new(self);
-        doc.defaults = Defaults::of(&template.fields.gaps(self)?)
-            .map_err(|error| doc.shape_error(self, &error))?;
-        doc.read(|doc| autosurgeon::hydrate(doc))
+        self.read_typed(template, |reader| reader.hydrate())
+    }
+
+    /// Like [`hydrate_with`](Self::hydrate_with), but also returns what people wrote and the value
+    /// doesn't show, because of a merge.
+    ///
+    /// # Errors
+    /// The document doesn't match the type, or can't be read.
+    pub fn hidden_from<T: Hydrate>(
+        &self,
+        template: &Template,
+    ) -> Result<(T, Vec<HiddenEdit>), TypedError> {
+        self.read_typed(template, |reader| {
+            Ok((reader.hydrate()?, self.hidden_beside(&reader.joined())?))
+        })
+    }
+
+    fn read_typed<T>(
+        &self,
+        template: &Template,
+        read: impl FnOnce(&Reader<'_>) -> Result<T, TypedError>,
+    ) -> Result<T, TypedError> {
+        let whole = Part::find(self, ObjId::Root)?;
+        let defaults = Defaults::of(&whole.gaps(self, template)?);
+        let defaults = defaults.map_err(|error| ShapeError::at(self, None, &error))?;
+        read(&whole.reader(self, &Context::new(self, defaults)))
     }
 
     /// Reads the content at a key or index as a typed value. The type decides how to treat a
@@ -151,9 +233,9 @@ impl View<'_> {
         object: ObjId,
         prop: impl Into<Prop>,
     ) -> Result<T, TypedError> {
-        self.kind(object)?;
-        let (object, prop) = (object.to_automerge(), prop.into().to_automerge());
-        Doc::new(self).read(|doc| autosurgeon::hydrate_prop(doc, &object, &prop))
+        let place = Place::in_object(self, object, prop.into())?;
+        let context = Context::new(self, None);
+        Reader::new(self, &context, place.shown.as_ref()).at(object, &place.prop).hydrate()
     }
 }
 
@@ -171,7 +253,8 @@ impl Edit<'_> {
     /// # Errors
     /// The value isn't a struct or map, or an underlying [`Edit`] write fails.
     pub fn reconcile(&mut self, value: &impl Reconcile) -> Result<(), EditError> {
-        Doc::new(self).write(|doc| autosurgeon::reconcile(doc, value))
+        let context = Context::new(&self.view()?, None);
+        Part::find(&self.view()?, ObjId::Root)?.write(self, &context, value)
     }
 
     /// Updates the content at a key or index to match a value.
@@ -184,9 +267,10 @@ impl Edit<'_> {
         prop: impl Into<Prop>,
         value: &impl Reconcile,
     ) -> Result<(), EditError> {
-        self.view()?.kind(object)?;
-        let (object, prop) = (object.to_automerge(), prop.into().to_automerge());
-        Doc::new(self).write(|doc| autosurgeon::reconcile_prop(doc, &object, &prop, value))
+        let place = Place::in_object(&self.view()?, object, prop.into())?;
+        let context = Context::new(&self.view()?, None);
+        let written = Writer { edit: self, context: &context }.write_in_order(place, value);
+        written.map_err(|error| error.0)
     }
 }
 
@@ -208,41 +292,9 @@ pub(super) fn sample(value: &impl Reconcile) -> Result<(Body, BTreeSet<ObjId>), 
     let (trace, _) = body.edit(|edit| {
         edit.reconcile(value)?;
         // Only writing over existing content shows which maps have their keys listed.
-        let mut doc = Doc::new(edit).traced();
-        doc.write(|doc| autosurgeon::reconcile(doc, value))?;
-        Ok::<_, EditError>(doc.into_trace())
+        let context = Context::new(&edit.view()?, None).traced();
+        Part::find(&edit.view()?, ObjId::Root)?.write(edit, &context, value)?;
+        Ok::<_, EditError>(context.into_trace())
     })?;
     Ok((body, trace.open_maps))
-}
-
-impl<'a> Doc<&'a View<'a>> {
-    fn read<T>(
-        &self,
-        read: impl FnOnce(&Self) -> Result<T, HydrateError>,
-    ) -> Result<T, TypedError> {
-        let result = read(self);
-        // The application type's trait implementation may have ignored the error.
-        match (self.error.take(), result) {
-            (Some(EditError::Broken(broken)), _) => Err(ViewError::Broken(broken).into()),
-            (_, Ok(value)) => Ok(value),
-            (_, Err(_)) if self.defaults.is_none() && self.inner.keys(ObjId::Root)?.is_empty() => {
-                Err(ShapeError::empty().into())
-            }
-            (_, Err(error)) => Err(self.shape_error(self.inner, &error).into()),
-        }
-    }
-}
-
-impl<'a, 'b> Doc<&'a mut Edit<'b>> {
-    fn write(
-        &mut self,
-        write: impl FnOnce(&mut Self) -> Result<(), ReconcileError>,
-    ) -> Result<(), EditError> {
-        let result = write(self);
-        match (self.error.take(), result) {
-            (Some(failure), _) => Err(failure),
-            (None, Ok(())) => Ok(()),
-            (None, Err(error)) => Err(self.shape_error(&self.inner.view()?, &error).into()),
-        }
-    }
 }

@@ -7,14 +7,18 @@
 //! `keys`, `items`, `text`, `spans` and `content` traverse the object. On a past version, all of
 //! them traverse the object.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use automerge::{Automerge, AutomergeError, ReadDoc, transaction::OwnedTransaction};
+use automerge::{
+    Automerge, AutomergeError, ReadDoc,
+    iter::{ListRangeItem, MapRangeItem},
+    transaction::OwnedTransaction,
+};
 
 use super::{
     ChangeHash, Kind,
     anchor::{Anchor, Bias},
-    body::{Body, Broken, guarded},
+    body::{Body, Broken, Object, Values, guarded},
     content::{Content, Mark, Node, ObjId, OpRef, Prop, Scalar, Span, TextUnit, tagged},
 };
 
@@ -42,12 +46,13 @@ pub(super) enum Source<'a> {
 /// Calls a method of `ReadDoc`, catching panics.
 macro_rules! read {
     ($view:expr, $doc:ident => $call:expr) => {
-        match $view.source {
+        match $view.source() {
             Source::Document($doc) => guarded(|| $call),
             Source::Open($doc) => guarded(|| $call),
         }
     };
 }
+pub(super) use read;
 
 /// Read access to a document.
 #[derive(Clone, Debug)]
@@ -178,6 +183,52 @@ impl<'a> View<'a> {
         Ok(entries)
     }
 
+    /// Returns what an object holds. For the current state, that is cached until it is written.
+    pub(super) fn object(&self, object: ObjId) -> Result<Arc<Object>, ViewError> {
+        match self.at {
+            None => self.body.cache().objects.get_or_load(object, || self.load(object)),
+            Some(_) => self.load(object).map(Arc::new),
+        }
+    }
+
+    fn load(&self, object: ObjId) -> Result<Object, ViewError> {
+        let id = object.to_automerge();
+        let values = |prop: Prop, winner: Option<(Node, OpRef)>| -> Result<Values, ViewError> {
+            winner.map_or_else(|| self.conflicts(object, prop), |winner| Ok(vec![winner]))
+        };
+        match self.kind(object)? {
+            Kind::Text => self.text(object).map(Object::Text),
+            Kind::List => {
+                let sole = |it: ListRangeItem<'_>| (!it.conflict).then(|| item(it)).flatten();
+                let items: Vec<_> = match self.heads() {
+                    None => read!(self, doc => doc.list_range(id, ..).map(sole).collect())?,
+                    Some(at) => {
+                        read!(self, doc => doc.list_range_at(id, .., at).map(sole).collect())?
+                    }
+                };
+                let items = items.into_iter().enumerate();
+                let items = items.map(|(index, winner)| values(index.into(), winner));
+                items.collect::<Result<_, _>>().map(Object::List)
+            }
+            Kind::Map => {
+                let sole = |it: MapRangeItem<'_>| {
+                    let winner = tagged((it.value.clone().into_value(), it.id()));
+                    (it.key.to_string(), winner.filter(|_| !it.conflict))
+                };
+                let entries: Vec<_> = match self.heads() {
+                    None => read!(self, doc => doc.map_range(id, ..).map(sole).collect())?,
+                    Some(at) => {
+                        read!(self, doc => doc.map_range_at(id, .., at).map(sole).collect())?
+                    }
+                };
+                let entry = |(key, winner): (String, _)| {
+                    values(key.as_str().into(), winner).map(|values| (key, values))
+                };
+                entries.into_iter().map(entry).collect::<Result<_, _>>().map(Object::Map)
+            }
+        }
+    }
+
     /// Returns the elements of a list in order.
     pub fn items(&self, list: ObjId) -> Result<Vec<Node>, ViewError> {
         Ok(self.tagged_items(list)?.into_iter().map(|(node, _)| node).collect())
@@ -297,6 +348,12 @@ impl<'a> View<'a> {
         Ok(hash?.map(|hash| ChangeHash(hash.0)))
     }
 
+    /// Returns the encoding of an applied change.
+    pub(super) fn change_bytes(&self, hash: ChangeHash) -> Result<Vec<u8>, ViewError> {
+        let change = read!(self, doc => doc.get_change_by_hash(&automerge::ChangeHash(hash.0)))?;
+        Ok(change.ok_or(ViewError::NotFound)?.raw_bytes().to_vec())
+    }
+
     /// Creates an anchor at an index, which then follows the surrounding content. Returns `None` if
     /// the index is past the end or the view is historical.
     pub fn anchor(
@@ -403,6 +460,15 @@ impl<'a> View<'a> {
         Ok(start.is_ok_and(|start| start == index))
     }
 
+    /// Returns the path from the root to an object, also if that is deleted or lost a conflict.
+    pub(super) fn ancestry(&self, object: ObjId) -> Result<Vec<(ObjId, Prop)>, ViewError> {
+        self.kind(object)?;
+        let path = read!(self, doc => doc.parents(object.to_automerge()).map(|all| all.path()))?;
+        let steps = path.map_err(|_| ViewError::NotFound)?.into_iter();
+        let steps = steps.map(|(object, prop)| Some((ObjId::of(&object)?, Prop::of(prop))));
+        steps.collect::<Option<_>>().ok_or(ViewError::NotFound)
+    }
+
     /// Returns the path from the root to an object, or `None` if the object isn't visible.
     pub(super) fn path(&self, object: ObjId) -> Result<Option<Vec<(ObjId, Prop)>>, ViewError> {
         let path = read!(self, doc => {
@@ -416,6 +482,6 @@ impl<'a> View<'a> {
     }
 }
 
-fn item(item: automerge::iter::ListRangeItem<'_>) -> Option<(Node, OpRef)> {
+fn item(item: ListRangeItem<'_>) -> Option<(Node, OpRef)> {
     tagged((item.value.clone().into_value(), item.id()))
 }

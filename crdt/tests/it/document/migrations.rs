@@ -4,21 +4,16 @@ use std::collections::BTreeMap;
 
 use aether_core::Time;
 use aether_crdt::{
-    document::{Content, Counter, EditError, Hydrate, ObjId, Reconcile, Template, Text},
+    document::{Counter, EditError, Hydrate, Reconcile, Template, Text},
     proto::{
         directory::Record,
-        document::{
-            ActorId,
-            body::{Body, Settings},
-            change::derived,
-            state::{Config, Document, Output},
-            template,
-            weight::DEFAULT_LIMIT,
-        },
+        document::{ActorId, body::Body, change::derived},
         time::Wall,
     },
 };
 use data_encoding::HEXLOWER;
+
+use super::device::Device;
 
 #[derive(Clone, Debug, Default, PartialEq, Hydrate, Reconcile)]
 struct V1 {
@@ -137,24 +132,7 @@ fn later<F: Default + Reconcile>() -> Template {
     template.migrate_at("links/*", &Link::default()).unwrap()
 }
 
-struct Device {
-    state: Document,
-    template: Template,
-    written: Vec<(ActorId, Vec<u8>)>,
-}
-
 impl Device {
-    fn new(number: u8, template: Template) -> Self {
-        let actor = ActorId([number; 16]);
-        let settings = Settings { actor, unit: Default::default(), limit: DEFAULT_LIMIT };
-        let mut state = Document::new(Config::new(settings));
-        if let Some((_, change)) = template.change() {
-            state.receive(Time::ZERO, change, &template::ACTOR, |_| true).unwrap();
-        }
-        state.settle();
-        Self { state, template, written: Vec::new() }
-    }
-
     /// Returns a device of version 1 that has written three tasks and links.
     fn old() -> Self {
         let mut old = Self::new(1, first());
@@ -163,56 +141,6 @@ impl Device {
             note.links = ["a", "b", "c"].map(|url| Link1 { url: url.into() }).into();
         });
         old
-    }
-
-    fn peer(&self, number: u8, template: Template) -> Self {
-        let mut peer = Self::new(number, template);
-        peer.pull(self);
-        peer
-    }
-
-    fn update<T: Hydrate + Reconcile>(&mut self, modify: impl FnOnce(&mut T)) {
-        let modify = |value: &mut T| {
-            modify(value);
-            Ok(())
-        };
-        self.state.update(Time::ZERO, Wall::default(), &self.template, modify).unwrap().unwrap();
-        self.settle();
-    }
-
-    fn migrate(&mut self) {
-        self.state.migrate(Time::ZERO, Wall::default(), &self.template).unwrap().unwrap();
-        self.settle();
-    }
-
-    fn settle(&mut self) {
-        self.state.settle();
-        while let Some(output) = self.state.poll_output() {
-            match output {
-                Output::Append(actor, change) => self.written.push((actor, change.bytes)),
-                Output::Patches(..) => {}
-                other => panic!("{other:?}"),
-            }
-        }
-    }
-
-    fn receive(&mut self, changes: &[(ActorId, Vec<u8>)]) {
-        for (actor, change) in changes {
-            self.state.receive(Time::ZERO, change, actor, |_| true).unwrap();
-        }
-    }
-
-    fn pull(&mut self, other: &Self) {
-        self.receive(&other.written);
-        self.settle();
-    }
-
-    fn read<T: Hydrate>(&self) -> T {
-        self.state.view().unwrap().hydrate_with(&self.template).unwrap()
-    }
-
-    fn content(&self) -> Content {
-        self.state.view().unwrap().content(ObjId::Root).unwrap()
     }
 }
 

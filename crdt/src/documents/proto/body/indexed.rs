@@ -1,14 +1,17 @@
 //! The validation index over a document's changes, built on first use.
 
+use std::collections::BTreeSet;
+
 use automerge::Automerge;
 
-use super::{Body, Broken, Core, guarded};
-use crate::documents::proto::{ActorId, Change, Index};
+use super::{Body, Broken, Core, guarded, removals::Removals};
+use crate::documents::proto::{ActorId, Change, ChangeHash, Index, VoidReason, content::ObjId};
 
 /// State derived from all changes of a document.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Indexed {
-    pub(super) index: Index,
+    index: Index,
+    removals: Removals,
     /// The counter of the document's last operation, excluding pending operations.
     last_op: u32,
 }
@@ -25,10 +28,24 @@ impl Indexed {
             let change = Change::decode(change.raw_bytes(), &actor).map_err(|_| Broken)?;
             // These changes passed the causality check on arrival and their dependencies can't
             // change, so validation gives the same result.
-            let last_op = indexed.index.accept(&change, u64::MAX, |_| true).map_err(|_| Broken)?;
+            let last_op = indexed.accept(&change, u64::MAX, |_| true).map_err(|_| Broken)?;
             indexed.advance_to(last_op.unwrap_or(0));
         }
         Ok(indexed)
+    }
+
+    /// Validates and adds a change. Returns its last operation number, or `None` for a duplicate.
+    pub(super) fn accept(
+        &mut self,
+        change: &Change<'_>,
+        limit: u64,
+        covers: impl Fn(&ChangeHash) -> bool,
+    ) -> Result<Option<u32>, VoidReason> {
+        let last_op = self.index.accept(change, limit, covers)?;
+        if last_op.is_some() {
+            self.removals.add(change, &self.index);
+        }
+        Ok(last_op)
     }
 
     pub(super) const fn last_op(&self) -> u32 {
@@ -50,6 +67,11 @@ impl Body {
     /// [weight](crate::proto::document::weight).
     pub fn index(&self) -> &Index {
         self.indexed().map_or(&EMPTY_INDEX, |indexed| &indexed.index)
+    }
+
+    /// Returns the objects that were removed without knowledge of a write to them.
+    pub(in super::super) fn removed_unseen(&self) -> BTreeSet<ObjId> {
+        self.indexed().map(|all| all.removals.with_unseen_writes(&all.index)).unwrap_or_default()
     }
 
     /// Builds the index if necessary, so that later calls are fast.

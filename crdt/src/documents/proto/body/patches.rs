@@ -32,6 +32,10 @@ pub(super) struct Touched {
 }
 
 impl Touched {
+    pub(super) fn objects(&self) -> impl Iterator<Item = ObjId> {
+        self.maps.keys().chain(self.sequences.keys()).copied()
+    }
+
     pub(super) fn add(&mut self, change: &Change<'_>) {
         let name = |op: OpId| OpRef { counter: op.counter, actor: change.actor_of(op) };
         for row in &change.rows {

@@ -26,6 +26,21 @@ pub(crate) enum Call {
 }
 
 impl Call {
+    /// Returns the object that the call writes to.
+    pub(crate) const fn object(&self) -> ObjId {
+        match *self {
+            Self::Put(object, ..)
+            | Self::PutObject(object, ..)
+            | Self::Insert(object, ..)
+            | Self::InsertObject(object, ..)
+            | Self::Delete(object, _)
+            | Self::Increment(object, ..)
+            | Self::Splice(object, ..)
+            | Self::Mark(object, ..)
+            | Self::Block(object, _) => object,
+        }
+    }
+
     /// Performs the call in a transaction.
     pub(crate) fn perform(&self, tx: &mut OwnedTransaction) -> Result<(), AutomergeError> {
         match self {
@@ -211,6 +226,11 @@ impl Pending {
         let run = self.runs[..after].last()?;
         let holds = op.counter - run.start < run.len && run.object == object;
         holds.then(|| run.into.unwrap_or(op))
+    }
+
+    /// Returns the numbers of the operations that created objects.
+    pub(crate) fn created(&self) -> impl Iterator<Item = u32> {
+        self.objects.iter().map(|(made, _)| *made)
     }
 
     pub(crate) fn depth(&self, counter: u32) -> Option<u32> {

@@ -26,6 +26,7 @@ impl Body {
     /// Performs a call in the open transaction and records it. Fails if Automerge rejects it or
     /// panics, which leaves the document unusable until it is [rolled back](Self::roll_back).
     pub(in super::super) fn call(&mut self, call: Call) -> Result<(), Broken> {
+        self.cache.objects.remove(call.object());
         let (tx, pending) = self.open()?;
         let done = guarded(|| call.perform(tx))?;
         done.map_err(|_| Broken)?;
@@ -64,6 +65,11 @@ impl Body {
         let document = guarded(|| tx.rollback().0)?;
         self.core = Core::Idle(Box::new(document));
         let mut pending = std::mem::take(&mut self.pending);
+        let actor = self.settings.actor;
+        let created = pending.created().map(|counter| ObjId::Made(OpRef { counter, actor }));
+        for object in pending.calls().iter().map(Call::object).chain(created) {
+            self.cache.objects.remove(object);
+        }
         pending.truncate(to);
         if pending.operations() == 0 {
             return Ok(());

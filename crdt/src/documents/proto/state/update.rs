@@ -8,6 +8,7 @@ use crate::{
     documents::proto::{
         ChangeHash,
         body::{Broken, Committed},
+        content::ObjId,
         edit::EditError,
         migration::{self, Gaps},
         template::Template,
@@ -26,16 +27,28 @@ impl Document {
         template: &Template,
         modify: impl FnOnce(&mut T) -> Result<R, EditError>,
     ) -> Option<Result<R, EditError>> {
+        self.update_at(now, wall, template, ObjId::Root, modify)
+    }
+
+    /// Like [`update`](Self::update), for one object of the document.
+    pub fn update_at<T: Hydrate + Reconcile, R>(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        template: &Template,
+        object: ObjId,
+        modify: impl FnOnce(&mut T) -> Result<R, EditError>,
+    ) -> Option<Result<R, EditError>> {
         self.deriving(template, |document, derived| {
             let (update, mut value) =
-                Update::read(document.body.as_mut().ok_or(Broken)?, template)?;
+                Update::read(document.body.as_mut().ok_or(Broken)?, template, object)?;
             let result = modify(&mut value)?;
             let mut plain = Gaps::new();
             // Each round creates the modified fields of one more level.
             loop {
                 let written = document.edit(now, wall, |edit| update.write(edit, &value, &plain));
                 match written.ok_or(Broken)? {
-                    Ok(()) => return Ok(result),
+                    Ok(()) | Err(Unwritten::Unchanged) => return Ok(result),
                     Err(Unwritten::Failed(error)) => return Err(error),
                     Err(Unwritten::Lacks(gaps)) => plain.extend(document.derive(gaps, derived)?),
                 }

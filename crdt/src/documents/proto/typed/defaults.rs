@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use super::merged::Shown;
 use crate::documents::proto::{
     ActorId,
     body::{Body, Settings},
     content::{Content, ObjId, OpRef, TextUnit},
     edit::EditError,
     migration::{Gaps, Slot},
+    view::ViewError,
     weight::DEFAULT_LIMIT,
 };
 
 /// The actor of scratch documents. No real one has it, since actors are hashes.
-const SCRATCH: ActorId = ActorId([0xff; 16]);
+pub(super) const SCRATCH: ActorId = ActorId([0xff; 16]);
 
 /// Returns an empty document whose objects can be told from those of any real one.
 pub(super) fn scratch() -> Body {
@@ -21,6 +23,7 @@ pub(super) fn scratch() -> Body {
 
 /// The defaults of a document's absent fields, held in a scratch document.
 pub(super) struct Defaults {
+    pub(super) gaps: Gaps,
     pub(super) body: Body,
     /// The root key of each field's default. Equal defaults share one.
     keys: BTreeMap<Slot, String>,
@@ -45,21 +48,28 @@ impl Defaults {
             }
             keys.insert(slot.clone(), key);
         }
-        Ok(Some(Self { body, keys }))
+        Ok(Some(Self { gaps: gaps.clone(), body, keys }))
     }
 
-    /// Returns the root key of a field's default, if the field is absent.
-    pub(super) fn key(&self, slot: &Slot) -> Option<&str> {
-        self.keys.get(slot).map(String::as_str)
+    /// Returns a field's default, if the field is absent.
+    pub(super) fn content(&self, slot: &Slot) -> Option<&Content> {
+        self.gaps.get(slot).map(|gap| &gap.default)
     }
 
-    /// Returns the id for an object that a skipped write would have created in a default.
-    pub(super) fn stand_in() -> automerge::ObjId {
-        OpRef { counter: 1 << 30, actor: SCRATCH }.to_automerge()
+    /// Like [`content`](Self::content), as a value of the scratch document.
+    pub(super) fn get(&self, slot: &Slot) -> Result<Option<Shown>, ViewError> {
+        let Some(key) = self.keys.get(slot) else { return Ok(None) };
+        let view = self.body.view()?;
+        view.object(ObjId::Root)?.at_key(key).map_or(Ok(None), |values| Shown::of(&view, values))
+    }
+
+    /// Returns an id that no object has.
+    pub(super) const fn stand_in() -> ObjId {
+        ObjId::Made(OpRef { counter: 1 << 30, actor: SCRATCH })
     }
 
     /// Whether an object is part of a default.
-    pub(super) fn holds(object: &automerge::ObjId) -> bool {
-        matches!(ObjId::of(object), Some(ObjId::Made(made)) if made.actor == SCRATCH)
+    pub(super) fn holds(object: ObjId) -> bool {
+        matches!(object, ObjId::Made(made) if made.actor == SCRATCH)
     }
 }

@@ -3,6 +3,9 @@
 //! Automerge has no move, so the document holds a list of `{rank, value}` in the order of
 //! insertion, and a move writes only a rank. A rank is a fractional index in hexadecimal. Items of
 //! equal rank keep their stored order, which is the same on all replicas.
+//!
+//! Two devices pick the same rank for a new item at the same place. So a *run* of new items ends
+//! its ranks with its author's tag and a count, which keeps each device's items together.
 
 use std::{
     fmt,
@@ -10,12 +13,24 @@ use std::{
     slice, vec,
 };
 
-use automerge::ObjId;
+use automerge as am;
 use autosurgeon::{
-    Hydrate, HydrateError, ReadDoc, Reconcile, Reconciler, hydrate_prop,
+    Hydrate, HydrateError, Prop, ReadDoc, Reconcile, Reconciler, hydrate_prop,
     reconcile::{NoKey, SeqReconciler as _},
 };
 use fractional_index::FractionalIndex;
+
+use super::defaults::Defaults;
+use crate::documents::proto::content::ObjId;
+
+/// The key of an item's rank.
+pub(in super::super) const RANK: &str = "rank";
+
+/// The last byte of every rank.
+const END: u8 = 0x80;
+
+/// The end of an actor's id.
+type Tag = [u8; 3];
 
 /// A list field that users reorder. An item that is [moved](Self::move_item) keeps the concurrent
 /// edits of it, and of concurrent moves one wins. Items need no `#[key]`.
@@ -42,6 +57,8 @@ struct Place {
     rank: FractionalIndex,
     /// The index in the document's list, unless the item is new.
     stored_at: Option<usize>,
+    /// The object that holds the value.
+    id: Option<ObjId>,
 }
 
 /// An item as the document holds it.
@@ -49,6 +66,17 @@ struct Place {
 struct Item<T> {
     rank: String,
     value: T,
+}
+
+/// A value that has been read, and its object.
+struct WithId<T>(T, Option<ObjId>);
+
+impl<T: Hydrate> Hydrate for WithId<T> {
+    fn hydrate<D: ReadDoc>(doc: &D, item: &am::ObjId, key: Prop<'_>) -> Result<Self, HydrateError> {
+        let object = doc.get(item, &key)?.filter(|(value, _)| value.is_object());
+        let id = object.and_then(|(_, id)| ObjId::of(&id)).filter(|id| !Defaults::holds(*id));
+        Ok(Self(T::hydrate(doc, item, key)?, id))
+    }
 }
 
 impl<T> MovableList<T> {
@@ -68,10 +96,11 @@ impl<T> MovableList<T> {
     /// If `index` is greater than the length.
     pub fn insert(&mut self, index: usize, value: T) {
         self.values.insert(index, value);
-        self.place(index, None);
+        self.place(index, None, None);
     }
 
-    /// Removes an item. Its concurrent edits and moves go with it, even if you insert it again.
+    /// Removes an item. Its concurrent edits are [hidden](crate::document::HiddenEdit), even if you
+    /// insert it again.
     ///
     /// # Panics
     /// If `index` is out of bounds.
@@ -94,11 +123,18 @@ impl<T> MovableList<T> {
         let len = self.len();
         assert!(from < len && to < len, "can't move item {from} to {to}: the length is {len}");
         if from != to {
-            let stored_at = self.places[from].stored_at;
+            let Place { stored_at, id, .. } = self.places[from];
             let value = self.remove(from);
             self.values.insert(to, value);
-            self.place(to, stored_at);
+            self.place(to, stored_at, id);
         }
+    }
+
+    /// Returns an item's id, which stays the same while the item is edited and moved. That is for
+    /// `Document::update_at`. An item has none if it is a plain value, or wasn't read from a
+    /// document.
+    pub fn id(&self, index: usize) -> Option<ObjId> {
+        self.places.get(index)?.id
     }
 
     /// Returns an item for editing, if the index is in bounds.
@@ -113,17 +149,59 @@ impl<T> MovableList<T> {
 
     /// Inserts a place. There is no rank between two equal ones, which concurrent insertions leave,
     /// so the items that would tie with the new one get new ranks too.
-    fn place(&mut self, index: usize, stored_at: Option<usize>) {
+    fn place(&mut self, index: usize, stored_at: Option<usize>, id: Option<ObjId>) {
         let mut lower = index.checked_sub(1).map(|before| self.places[before].rank.clone());
         let later = self.places[index..].iter();
         let ties = later.take_while(|place| Some(&place.rank) == lower.as_ref()).count();
         let upper = self.places.get(index + ties).map(|place| place.rank.clone());
-        self.places.insert(index, Place { rank: FractionalIndex::default(), stored_at });
+        self.places.insert(index, Place { rank: FractionalIndex::default(), stored_at, id });
         for place in &mut self.places[index..=index + ties] {
             place.rank = rank_between(lower.as_ref(), upper.as_ref());
             lower = Some(place.rank.clone());
         }
     }
+
+    /// Returns the ranks to store, in which new items are runs of an author.
+    fn ranks(&self, tag: Option<Tag>) -> Vec<FractionalIndex> {
+        let mut ranks: Vec<_> = self.places.iter().map(|place| place.rank.clone()).collect();
+        let Some(tag) = tag else { return ranks };
+        let mut start = 0;
+        for run in self.places.chunk_by(|one, other| one.stored_at.or(other.stored_at).is_none()) {
+            let end = start + run.len();
+            if run[0].stored_at.is_none() {
+                let lower = start.checked_sub(1).map(|before| &ranks[before]);
+                if let Some(run) = ranks_of_run(tag, lower, ranks.get(end), run.len()) {
+                    ranks.splice(start..end, run);
+                }
+            }
+            start = end;
+        }
+        ranks
+    }
+}
+
+/// Returns ranks between two others. They continue the lower one's run, if that is the author's.
+fn ranks_of_run(
+    tag: Tag,
+    lower: Option<&FractionalIndex>,
+    upper: Option<&FractionalIndex>,
+    count: usize,
+) -> Option<Vec<FractionalIndex>> {
+    let run = |prefix: &[u8], first: u16| {
+        let last = first.checked_add(u16::try_from(count - 1).ok()?)?;
+        let rank = |number: u16| {
+            FractionalIndex::from_bytes([prefix, &tag, &number.to_be_bytes(), &[END]].concat()).ok()
+        };
+        let is_above = lower < Some(&rank(first)?);
+        let fits = is_above && upper.is_none_or(|upper| rank(last).as_ref() < Some(upper));
+        (first..=last).map(rank).collect::<Option<Vec<_>>>().filter(|_| fits)
+    };
+    let continued = lower.and_then(|lower| {
+        let (rest, [high, low, _]) = lower.split_last_chunk()?;
+        run(rest.strip_suffix(&tag)?, u16::from_be_bytes([*high, *low]).checked_add(1)?)
+    });
+    let is_open = lower.zip(upper).is_none_or(|(lower, upper)| lower < upper);
+    continued.or_else(|| is_open.then(|| run(&rank_between(lower, upper), 0))?)
 }
 
 /// Returns a rank between two that differ.
@@ -152,10 +230,10 @@ fn parse_rank(text: &str) -> FractionalIndex {
 }
 
 impl<T: Hydrate> Hydrate for MovableList<T> {
-    fn hydrate_seq<D: ReadDoc>(doc: &D, list: &ObjId) -> Result<Self, HydrateError> {
+    fn hydrate_seq<D: ReadDoc>(doc: &D, list: &am::ObjId) -> Result<Self, HydrateError> {
         let read = |index: usize| {
-            let Item { rank, value } = hydrate_prop(doc, list, index)?;
-            Ok((value, Place { rank: parse_rank(&rank), stored_at: Some(index) }))
+            let Item { rank, value: WithId(value, id) } = hydrate_prop(doc, list, index)?;
+            Ok((value, Place { rank: parse_rank(&rank), stored_at: Some(index), id }))
         };
         let items: Result<Vec<(T, Place)>, HydrateError> =
             (0..doc.length(list)).map(read).collect();
@@ -170,19 +248,21 @@ impl<T: Reconcile> Reconcile for MovableList<T> {
     type Key<'a> = NoKey;
 
     fn reconcile<R: Reconciler>(&self, mut reconciler: R) -> Result<(), R::Error> {
+        let tag = reconciler.heads().last().and_then(|author| author.0.last_chunk().copied());
         let mut list = reconciler.seq()?;
-        let mut items: Vec<_> = self.places.iter().zip(&self.values).collect();
+        let ranked = self.ranks(tag).into_iter().zip(&self.values);
+        let mut items: Vec<_> = self.places.iter().zip(ranked).collect();
         items.sort_by_key(|(place, _)| place.stored_at.unwrap_or(usize::MAX));
         // The list may be another than the one that was read, as when its parent was copied.
         let len = list.len()?;
         let mut passed = 0;
-        for (index, (place, value)) in items.into_iter().enumerate() {
+        for (index, (place, (rank, value))) in items.into_iter().enumerate() {
             let stored_at = place.stored_at.filter(|stored_at| *stored_at < len);
             for _ in passed..stored_at.unwrap_or(len) {
                 list.delete(index)?;
             }
             passed = stored_at.map_or(len, |stored_at| stored_at + 1);
-            let item = Item { rank: place.rank.to_string(), value };
+            let item = Item { rank: rank.to_string(), value };
             match stored_at {
                 Some(_) => list.set(index, item)?,
                 None => list.insert(index, item)?,

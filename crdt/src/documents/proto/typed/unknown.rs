@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::doc::Trace;
+use super::reader::Trace;
 use crate::documents::proto::{
-    Kind,
+    Kind, body,
     content::{Content, Node, ObjId},
     edit::{Edit, EditError},
     migration::{Gaps, Slot},
@@ -26,22 +26,31 @@ struct Struct {
 
 /// The unknown fields of a document before an update.
 pub(super) struct UnknownFields {
+    /// The object that is updated, and its twins.
+    roots: Vec<ObjId>,
     fields: BTreeMap<ObjId, Values>,
     /// All structs, or none if there are no unknown fields.
     before: Vec<Struct>,
 }
 
 impl UnknownFields {
-    /// Finds the fields that weren't read. The root never moves, so its fields don't matter.
-    pub(super) fn find(view: &View<'_>, read: &Trace, gaps: &Gaps) -> Result<Self, ViewError> {
-        let mut unknown = Self { fields: BTreeMap::new(), before: Vec::new() };
+    /// Finds the fields that weren't read. The roots never move, so their fields don't matter.
+    pub(super) fn find(
+        view: &View<'_>,
+        roots: Vec<ObjId>,
+        read: &Trace,
+        gaps: &Gaps,
+    ) -> Result<Self, ViewError> {
+        let mut unknown = Self { roots, fields: BTreeMap::new(), before: Vec::new() };
         for (map, known) in &read.keys {
-            if *map == ObjId::Root || read.open_maps.contains(map) {
+            if unknown.roots.contains(map) || read.open_maps.contains(map) {
                 continue;
             }
-            for key in view.keys(*map)?.into_iter().filter(|key| !known.contains(key)) {
-                if let Some(node) = view.get(*map, key.as_str())? {
-                    unknown.fields.entry(*map).or_default().insert(key, view.content_of(node)?);
+            let object = view.object(*map)?;
+            for (key, values) in object.entries().filter(|(key, _)| !known.contains(*key)) {
+                if let Some((node, _)) = values.last() {
+                    let content = view.content_of(node.clone())?;
+                    unknown.fields.entry(*map).or_default().insert(key.clone(), content);
                 }
             }
         }
@@ -51,11 +60,17 @@ impl UnknownFields {
         Ok(unknown)
     }
 
-    /// Returns all structs but the root, parents first.
+    /// Returns all structs but the roots, parents first.
     fn structs(&self, view: &View<'_>, gaps: &Gaps) -> Result<Vec<Struct>, ViewError> {
         let mut walk = Walk { view, gaps, unknown: &self.fields, found: Vec::new() };
-        for (key, node) in view.entries(ObjId::Root)? {
-            walk.visit(node, Some((ObjId::Root, key)))?;
+        for root in &self.roots {
+            let object = view.object(*root)?;
+            for (key, values) in object.entries() {
+                walk.visit_all(values, Some((*root, key.clone())))?;
+            }
+            for values in object.items() {
+                walk.visit_all(values, None)?;
+            }
         }
         Ok(walk.found)
     }
@@ -139,13 +154,30 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
+    /// Visits concurrent values, and returns the known content of the last.
+    fn visit_all(
+        &mut self,
+        values: &body::Values,
+        slot: Option<Slot>,
+    ) -> Result<Content, ViewError> {
+        let mut content = Content::map();
+        for (node, _) in values {
+            content = self.visit(node.clone(), slot.clone())?;
+        }
+        Ok(content)
+    }
+
     /// Returns a node's known content. Recursion is bounded by the nesting limit.
     fn visit(&mut self, node: Node, slot: Option<Slot>) -> Result<Content, ViewError> {
         let id = match node {
             Node::Object(Kind::Map, id) => id,
             Node::Object(Kind::List, list) => {
-                let items = self.view.items(list)?.into_iter().map(|item| self.visit(item, None));
+                let list = self.view.object(list)?;
+                let items = list.items().iter().map(|item| self.visit_all(item, None));
                 return items.collect::<Result<_, _>>().map(Content::List);
+            }
+            Node::Object(Kind::Text, text) => {
+                return Ok(Content::Text(self.view.object(text)?.text().to_owned()));
             }
             node => return self.view.content_of(node),
         };
@@ -154,9 +186,9 @@ impl Walk<'_> {
         let absent = self.gaps.range((id, String::new())..).take_while(|((map, _), _)| *map == id);
         let mut known: Values =
             absent.map(|((_, key), gap)| (key.clone(), gap.default.clone())).collect();
-        for (key, node) in self.view.entries(id)? {
-            if !self.unknown.get(&id).is_some_and(|fields| fields.contains_key(&key)) {
-                known.insert(key.clone(), self.visit(node, Some((id, key)))?);
+        for (key, values) in self.view.object(id)?.entries() {
+            if !self.unknown.get(&id).is_some_and(|fields| fields.contains_key(key)) {
+                known.insert(key.clone(), self.visit_all(values, Some((id, key.clone())))?);
             }
         }
         self.found[at].known.clone_from(&known);

@@ -4,19 +4,22 @@ use std::collections::BTreeSet;
 
 use autosurgeon::{Hydrate, Reconcile};
 
-use super::{defaults::Defaults, doc::Doc, unknown::UnknownFields};
+use super::{defaults::Defaults, part::Part, reader::Context, unknown::UnknownFields};
 use crate::documents::proto::{
     body::Body,
+    content::ObjId,
     edit::{Edit, EditError},
     migration::{Cause, Gap, Gaps, Slot},
     template::Template,
-    view::View,
+    view::ViewError,
 };
 
 /// The reason why an edit was rolled back.
 pub(in super::super) enum Unwritten {
     /// These fields must be created first.
     Lacks(Gaps),
+    /// It only deleted what twins repeat.
+    Unchanged,
     Failed(EditError),
 }
 
@@ -26,9 +29,16 @@ impl From<EditError> for Unwritten {
     }
 }
 
+impl From<ViewError> for Unwritten {
+    fn from(error: ViewError) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
 /// An update between its read and its write. Meanwhile the document may only gain absent fields.
 pub(in super::super) struct Update<'a> {
     template: &'a Template,
+    object: ObjId,
     /// The version that was read, which autosurgeon's own texts expect to be written to.
     version: Vec<automerge::ChangeHash>,
     /// The absent fields whose values the type has supplied.
@@ -37,28 +47,23 @@ pub(in super::super) struct Update<'a> {
 }
 
 impl<'a> Update<'a> {
-    /// Reads the value. Leaves the document unchanged.
+    /// Reads an object, which may be the root. Leaves the document unchanged.
     pub(in super::super) fn read<T: Hydrate + Reconcile>(
         body: &mut Body,
         template: &'a Template,
+        object: ObjId,
     ) -> Result<(Self, T), EditError> {
         let view = body.view()?;
-        let mut gaps = template.fields.gaps(&view)?;
-        let mut doc = Doc::new(&view).traced();
-        doc.defaults = Defaults::of(&gaps)?;
-        let value: T = doc.read(|doc| autosurgeon::hydrate(doc))?;
-        let read = doc.into_trace();
-        let version = body.version();
-        let supplied = supplied(body, &value, &gaps, &read.absent)?;
+        let part = Part::find(&view, object)?;
+        let mut gaps = part.gaps(&view, template)?;
+        let context = Context::new(&view, Defaults::of(&gaps)?).traced();
+        let value: T = part.reader(&view, &context).hydrate()?;
+        let version = context.version.clone();
+        let read = context.into_trace();
+        let supplied = supplied(body, &part, &value, &gaps, &read.absent)?;
         gaps.extend(supplied.clone());
-        let unknown = UnknownFields::find(&body.view()?, &read, &gaps)?;
-        Ok((Self { template, version, supplied, unknown }, value))
-    }
-
-    fn gaps(&self, view: &View<'_>) -> Result<Gaps, EditError> {
-        let mut gaps = self.template.fields.gaps(view)?;
-        gaps.extend(self.supplied.clone());
-        Ok(gaps)
+        let unknown = UnknownFields::find(&body.view()?, part.objects(), &read, &gaps)?;
+        Ok((Self { template, object, version, supplied, unknown }, value))
     }
 
     /// Writes the value, after creating the fields in `plain` by ordinary operations.
@@ -68,19 +73,25 @@ impl<'a> Update<'a> {
         value: &impl Reconcile,
         plain: &Gaps,
     ) -> Result<(), Unwritten> {
+        let pending = edit.body().pending();
         for ((map, key), gap) in plain {
             edit.put_content(*map, key.as_str(), &gap.default)?;
         }
-        let mut gaps = self.gaps(&edit.view().map_err(EditError::from)?)?;
+        let view = edit.view().map_err(EditError::from)?;
+        let part = Part::find(&view, self.object)?;
+        let mut gaps = part.gaps(&view, self.template)?;
+        gaps.extend(self.supplied.clone());
         gaps.retain(|slot, _| !plain.contains_key(slot));
-        let mut doc = Doc::new(&mut *edit).traced();
-        doc.defaults = Defaults::of(&gaps)?;
-        doc.version = Some(self.version.clone());
-        doc.write(|doc| autosurgeon::reconcile(doc, value))?;
-        let written = doc.into_trace();
+        let mut context = Context::new(&view, Defaults::of(&gaps)?).traced();
+        context.version.clone_from(&self.version);
+        part.write(edit, &context, value)?;
+        let written = context.into_trace();
         if !written.modified.is_empty() {
             gaps.retain(|slot, _| written.modified.contains(slot));
             return Err(Unwritten::Lacks(gaps));
+        }
+        if written.tidied > 0 && edit.body().pending() == pending + written.tidied {
+            return Err(Unwritten::Unchanged);
         }
         Ok(self.unknown.follow(edit, &written, &gaps)?)
     }
@@ -89,6 +100,7 @@ impl<'a> Update<'a> {
 /// Learns the values that a type has supplied for absent keys, by writing it and rolling that back.
 fn supplied(
     body: &mut Body,
+    part: &Part,
     value: &impl Reconcile,
     gaps: &Gaps,
     absent: &BTreeSet<Slot>,
@@ -100,9 +112,7 @@ fn supplied(
     let savepoint = body.savepoint();
     let pending = body.pending();
     let trial = body.edit(|edit| -> Result<(), EditError> {
-        let mut doc = Doc::new(&mut *edit);
-        doc.defaults = Defaults::of(gaps)?;
-        doc.write(|doc| autosurgeon::reconcile(doc, value))?;
+        part.write(edit, &Context::new(&edit.view()?, Defaults::of(gaps)?), value)?;
         let view = edit.view()?;
         for (map, key) in absent {
             if let Some(node) = view.get(*map, key.as_str())? {
