@@ -85,6 +85,7 @@
 //! | `partitioned` | maps that are sharded across members |
 //! | `people` | people, their devices and keepers, invites, and changes of members |
 //! | `spaces` | creating, joining, closing, exporting and compacting spaces, and their trash |
+//! | `testing` | devices in one process, for applications' tests |
 //! | `document` | re-exports of the types that read and edit a document |
 //! | `types` | re-exports of the ids, times and error causes that signatures name |
 //! | `proto` | re-exports of the pure protocols, for simulations and Aether's other crates; not stable |
@@ -104,6 +105,8 @@ pub mod proto;
 mod replication;
 #[cfg(feature = "net")]
 mod spaces;
+#[cfg(feature = "net")]
+pub mod testing;
 pub mod types;
 
 #[cfg(feature = "net")]
@@ -121,8 +124,8 @@ pub use self::{
         space::{Genesis, Mode, Role},
     },
     maps::{
-        AsKey, Author, Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch,
-        WriteError,
+        AsKey, Author, Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set,
+        UpdateError, Watch, WriteError,
     },
     partitioned::{
         CopyState, ParseCursorError, PartitionCopy, PartitionError, PartitionMember,

@@ -10,6 +10,7 @@ mod name;
 mod recent;
 mod register;
 mod set;
+mod update;
 mod watch;
 
 use aether_store::ReadError;
@@ -24,6 +25,7 @@ pub use self::{
     recent::{OwnFeeds, RecentWrites},
     register::Register,
     set::Set,
+    update::UpdateError,
     watch::{Changed, Watch},
 };
 use crate::{

@@ -77,3 +77,7 @@ mod tracing {}
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guides/versions.md")]
 mod versions {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guides/merges.md")]
+mod merges {}

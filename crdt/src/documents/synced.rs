@@ -6,7 +6,7 @@
 
 use tokio::sync::oneshot;
 
-use super::{handle::DocumentEvent, task::Command};
+use super::{DocumentError, handle::DocumentEvent, open_document::OpenDocument, task::Command};
 use crate::replication::{Request, Space, SyncError};
 
 impl Space {
@@ -41,6 +41,20 @@ impl Space {
         let held = self.request(|space, reply| Request::Synced { space, nodes, reply }).await;
         held.unwrap_or(Err(SyncError::Closed))?;
         if are_stored { Ok(()) } else { Err(SyncError::Unwritten) }
+    }
+
+    /// Waits until all documents show the changes that the store has.
+    pub(crate) async fn show_stored_changes(&self) {
+        for commands in self.documents().running::<Command, DocumentEvent>().await {
+            let (done, answer) = oneshot::channel::<()>();
+            let apply = move |open_doc: Result<&mut OpenDocument, DocumentError>| {
+                // The document's next user gets the error.
+                let _ = open_doc.and_then(OpenDocument::apply_stored);
+                drop(done);
+            };
+            let _ = commands.send(Command::Run(Box::new(apply))).await;
+            let _ = answer.await;
+        }
     }
 
     /// Waits until the edits of all documents are durable. Returns `false` after a rollback.

@@ -49,6 +49,14 @@ impl<K, V> Map<K, V> {
     }
 }
 
+impl<K, V, Q: ?Sized> Map<K, V, Q> {
+    /// Returns the same map, with another type for its values.
+    pub(super) fn with_values<W>(&self) -> Map<K, W, Q> {
+        let Self { space, name, collection, .. } = self.clone();
+        Map { space, name, collection, types: PhantomData }
+    }
+}
+
 impl<K, V, Q: ?Sized> Clone for Map<K, V, Q> {
     fn clone(&self) -> Self {
         Self {

@@ -252,3 +252,38 @@ async fn keys_are_read_in_order_and_by_range_and_prefix() {
     // 256 to 299.
     assert_eq!(keys(map.prefix([0, 0, 1]).collect()).len(), 44);
 }
+
+#[tokio::test]
+async fn an_update_keeps_the_fields_that_its_type_lacks() {
+    use serde_json::{Value, json};
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Note {
+        text: String,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        replies: Vec<Self>,
+    }
+    let node = node("update", None).await;
+    let space = Spaces::open(&node).await.unwrap().create("notes").await.unwrap();
+    let new = space.map::<u32, Value>("notes");
+    let old = space.map::<u32, Note>("notes");
+    let reply = |text: &str, label: u32| json!({"text": text, "label": label});
+    let note = |replies: &[Value]| json!({"text": "milk", "label": 0, "replies": replies});
+    type Change = fn(&mut Note);
+    let cases: [(Change, Value); 5] = [
+        (|note| note.replies[1].text = text("c"), note(&[reply("a", 1), reply("c", 2)])),
+        (|note| note.replies.reverse(), note(&[reply("b", 2), reply("a", 1)])),
+        (|note| drop(note.replies.remove(0)), note(&[reply("b", 2)])),
+        (
+            |note| note.replies.insert(0, Note { text: text("c"), replies: Vec::new() }),
+            note(&[json!({"text": "c"}), reply("a", 1), reply("b", 2)]),
+        ),
+        (|note| note.replies.clear(), reply("milk", 0)),
+    ];
+    for (change, expected) in cases {
+        new.put(&1, &note(&[reply("a", 1), reply("b", 2)])).await.unwrap();
+        assert_eq!(old.update(&1, change).await.unwrap(), Some(()));
+        assert_eq!(new.get(&1).unwrap(), Some(expected));
+    }
+    assert_eq!(old.update(&2, |_| ()).await.unwrap(), None);
+}
