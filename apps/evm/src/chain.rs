@@ -89,8 +89,8 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Opens the chain whose [`ChainConfig`] is in the `application` field of a genesis. The group's
-    /// [`Options`] alone give the default retention.
+    /// Opens the chain whose [`ChainConfig`] is in the `application` field of a genesis. The
+    /// group's [`Options`] alone give the default retention.
     ///
     /// # Errors
     /// The genesis is of something else, or the group can't be opened.

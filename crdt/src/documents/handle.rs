@@ -47,8 +47,9 @@ use crate::{
 /// a conflict ([`View::conflicts`]).
 ///
 /// **Cost.** An open document is held in memory with its full history: about 200 bytes per change
-/// and 60 per character ever typed. It is unloaded when the last handle is dropped, or a minute
-/// after its last use. Opening reads its snapshot and all later entries.
+/// and 60 per character ever typed. What was [read](Self::read) is held once more. It is unloaded
+/// when the last handle is dropped, or a minute after its last use. Opening reads its snapshot and
+/// all later entries.
 ///
 /// Cloning is cheap. All handles to a document in one process share its state.
 #[derive(Clone)]

@@ -2,9 +2,9 @@
 //!
 //! In reading order: the format of a [`change`]; validation against its causal past,
 //! [`rules`] and [`weight`]; the in-memory document, [`body`]; reading and writing, [`content`],
-//! [`view`], [`edit`], [`typed`], [`hidden`], [`patch`] and [`anchor`]; undoing local edits, [`undo`];
-//! branches, [`draft`]; the lifecycle, [`state`]; initial content, [`template`]; added fields,
-//! [`migration`]; and copying, [`copy`]. [`op`] describes how entries carry changes.
+//! [`view`], [`edit`], [`typed`], [`hidden`], [`patch`] and [`anchor`]; undoing local edits,
+//! [`undo`]; branches, [`draft`]; the lifecycle, [`state`]; initial content, [`template`]; added
+//! fields, [`migration`]; and copying, [`copy`]. [`op`] describes how entries carry changes.
 
 pub mod anchor;
 pub mod body;

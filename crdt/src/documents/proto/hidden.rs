@@ -100,23 +100,24 @@ impl Content {
     }
 }
 
-/// For each twin that a type shows as part of another, that other.
-pub(super) type Joined = BTreeMap<ObjId, ObjId>;
+/// The objects that a type has read, each with the twins that it shows as part of it.
+pub(super) type Joined = BTreeMap<ObjId, Vec<ObjId>>;
 
 struct Search<'a> {
     view: &'a View<'a>,
-    /// For each object, the twins that are shown with it.
-    twins: BTreeMap<ObjId, Vec<ObjId>>,
-    joined: &'a Joined,
+    /// `None` for a reader of everything, who joins nothing.
+    joined: Option<&'a Joined>,
     found: Vec<HiddenEdit>,
 }
 
 impl View<'_> {
-    /// Returns the edits that are hidden from a reader who joins these twins.
-    pub(super) fn hidden_beside(&self, joined: &Joined) -> Result<Vec<HiddenEdit>, ViewError> {
-        let mut twins = BTreeMap::<_, Vec<_>>::new();
-        joined.iter().for_each(|(other, winner)| twins.entry(*winner).or_default().push(*other));
-        let mut search = Search { view: self, twins, joined, found: Vec::new() };
+    /// Returns the edits that are hidden from a reader. Of the objects that a type doesn't read,
+    /// such as a later version's, none counts as created twice: that version may join them.
+    pub(super) fn hidden_beside(
+        &self,
+        joined: Option<&Joined>,
+    ) -> Result<Vec<HiddenEdit>, ViewError> {
+        let mut search = Search { view: self, joined, found: Vec::new() };
         search.visit(ObjId::Root)?;
         let removed = if self.heads().is_none() { self.body().removed_unseen() } else { [].into() };
         // A change that is accepted may not be applied yet.
@@ -140,11 +141,16 @@ impl View<'_> {
     /// # Errors
     /// The document can't be read.
     pub fn hidden_edits(&self) -> Result<Vec<HiddenEdit>, ViewError> {
-        self.hidden_beside(&Joined::new())
+        self.hidden_beside(None)
     }
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    /// Returns the twins that are shown with an object, or `None` if the reader skips it.
+    fn twins_of(&self, object: ObjId) -> Option<&'a [ObjId]> {
+        self.joined.map_or(Some(&[]), |joined| joined.get(&object).map(Vec::as_slice))
+    }
+
     fn add(&mut self, place: &[(ObjId, Prop)], cause: HiddenCause, content: Content, at: Target) {
         if !content.is_blank() {
             self.found.push(HiddenEdit { path: path_text(place), cause, content, target: at });
@@ -153,8 +159,8 @@ impl Search<'_> {
 
     /// Searches a shown object and its twins. Recursion is bounded by the nesting limit.
     fn visit(&mut self, winner: ObjId) -> Result<(), ViewError> {
-        let others = self.twins.get(&winner).cloned().unwrap_or_default();
-        let all = others.into_iter().chain([winner]).map(|id| Ok((id, self.view.object(id)?)));
+        let others = self.twins_of(winner).unwrap_or_default();
+        let all = others.iter().copied().chain([winner]).map(|id| Ok((id, self.view.object(id)?)));
         let all: Vec<_> = all.collect::<Result<_, ViewError>>()?;
         let keys = all.iter().flat_map(|(_, object)| object.entries()).map(|(key, _)| key);
         for key in keys.collect::<BTreeSet<_>>() {
@@ -177,12 +183,16 @@ impl Search<'_> {
         let Some((shown_in, (shown, shown_op))) = choose(holders.iter().copied()) else {
             return Ok(());
         };
+        let Some(twins) = shown.object().map_or(Some(&[][..]), |object| self.twins_of(object))
+        else {
+            return Ok(());
+        };
         for (holder, values) in holders {
             for (node, op) in values.iter().filter(|(_, op)| op != shown_op) {
                 let is_counter = matches!(node, Node::Scalar(Scalar::Counter(_)));
                 let is_winner = values.last().is_some_and(|(_, last)| last == op);
                 let target = match (node, prop()) {
-                    (Node::Object(_, object), _) if self.joined.contains_key(object) => continue,
+                    (Node::Object(_, object), _) if twins.contains(object) => continue,
                     (Node::Object(_, object), _) => Target::Object(*object),
                     (_, Prop::Key(key)) if *holder != shown_in && is_winner => {
                         Target::Key(*holder, key)

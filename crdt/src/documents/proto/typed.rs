@@ -208,7 +208,7 @@ impl View<'_> {
         template: &Template,
     ) -> Result<(T, Vec<HiddenEdit>), TypedError> {
         self.read_typed(template, |reader| {
-            Ok((reader.hydrate()?, self.hidden_beside(&reader.joined())?))
+            Ok((reader.hydrate()?, self.hidden_beside(Some(&reader.joined()))?))
         })
     }
 

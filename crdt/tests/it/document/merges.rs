@@ -176,6 +176,14 @@ fn untyped_readers_are_told_of_all_that_is_created_twice() {
     assert_eq!(hidden[0].content, Content::List(vec![1_u64.into()]));
 }
 
+#[test]
+fn a_type_is_not_told_of_twins_in_fields_that_it_lacks() {
+    #[derive(Hydrate)]
+    struct Older {}
+    let ([device, _], ..) = create_twice([vec![1_u64], vec![2]]);
+    assert_eq!(read::<Older>(&device).1, []);
+}
+
 /// Has one device remove or insert an item at each position, while the other edits each item.
 fn assert_edits_stay_on_their_items<T>(item: impl Fn(&str) -> T, text: fn(&mut T) -> &mut Text)
 where

@@ -167,19 +167,18 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Returns the twins that were shown as part of their winner.
+    /// Returns the objects that were read, each with the twins that were shown as part of it.
     pub(super) fn joined(&self) -> Joined {
-        let mut joined = Joined::new();
-        for (winner, twins) in &*self.twins.borrow() {
-            let others: Vec<_> = match self.visited.borrow().get(winner).map(|it| &**it) {
-                Some(Visited::Map(map)) => map.members().skip(1).collect(),
-                Some(Visited::List(list)) if !list.is_open() => Vec::new(),
-                Some(_) => twins.others.clone(),
-                None => Vec::new(),
+        let twins = self.twins.borrow();
+        let others = |(winner, visited): (&ObjId, &Rc<Visited>)| {
+            let others = match &**visited {
+                Visited::Map(map) => map.members().skip(1).collect(),
+                Visited::List(list) if !list.is_open() => Vec::new(),
+                _ => twins.get(winner).map(|twins| twins.others.clone()).unwrap_or_default(),
             };
-            joined.extend(others.into_iter().map(|other| (other, *winner)));
-        }
-        joined
+            (*winner, others)
+        };
+        self.visited.borrow().iter().map(others).collect()
     }
 
     fn recorded<T>(&self, result: Result<T, ViewError>) -> Result<T, AutomergeError> {
