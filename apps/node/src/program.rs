@@ -285,8 +285,9 @@ impl Run {
     }
 }
 
-/// Returns the tree of commands, in which a choice such as `json` may be in capitals.
-fn command_line() -> clap::Command {
+/// Returns the tree of commands, in which a choice such as `json` may be in capitals. A family of
+/// commands that isn't wanted has only its name and summary, since the tree is large and is copied.
+fn command_line(is_wanted: impl Fn(&str) -> bool) -> clap::Command {
     fn ignore_case(command: clap::Command) -> clap::Command {
         command.mut_subcommands(ignore_case).mut_args(|arg| {
             let is_choice =
@@ -294,7 +295,11 @@ fn command_line() -> clap::Command {
             arg.ignore_case(is_choice)
         })
     }
-    help::arrange(ignore_case(Cli::command()))
+    let prune = |family: clap::Command| {
+        let is_named = family.get_all_aliases().chain([family.get_name()]).any(&is_wanted);
+        if is_named { family } else { help::summary_of(family) }
+    };
+    help::arrange(ignore_case(Cli::command().mut_subcommands(prune)))
 }
 
 /// Runs the program.
@@ -311,8 +316,9 @@ pub(crate) fn main() -> ExitCode {
 
 /// Reads the command line, and exits if it is invalid or asks for help.
 fn parse() -> anyhow::Result<Cli> {
-    let tree = command_line();
-    let arguments = secrets::arguments(&tree)?;
+    let words = Vec::from_iter(std::env::args_os());
+    let tree = command_line(|name| words.iter().any(|word| word == name));
+    let arguments = secrets::arguments(&tree, words)?;
     let parsed = Cli::from_arg_matches_mut(&mut tree.get_matches_from(arguments));
     let mut cli = parsed.unwrap_or_else(|error| error.exit());
     cli.common.sections = SECTIONS;

@@ -47,6 +47,15 @@ pub(super) fn arrange(program: Command) -> Command {
     program.help_template(template).mut_subcommands(add_examples)
 }
 
+/// Returns a command with only what the program's help shows of it.
+pub(super) fn summary_of(command: Command) -> Command {
+    let mut names = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
+    match names.find(|name| *name == command.get_name()).zip(command.get_about()) {
+        Some((name, about)) => Command::new(name).about(about.clone()),
+        None => command,
+    }
+}
+
 /// Has clap list some commands. It has no headings for them itself.
 fn list(program: &Command, names: &'static str) -> String {
     let summaries = names.split(' ').filter_map(|name| {
@@ -72,7 +81,7 @@ mod tests {
 
     #[test]
     fn each_command_is_in_one_group() {
-        for command in command_line().get_subcommands().map(Command::get_name) {
+        for command in command_line(|_| true).get_subcommands().map(Command::get_name) {
             let listed = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
             assert_eq!(listed.filter(|name| *name == command).count(), 1, "{command}");
         }
@@ -82,7 +91,7 @@ mod tests {
     fn the_examples_are_valid_command_lines() {
         for (name, examples) in EXAMPLES {
             for line in examples.iter().map(|rest| format!("aether {name} {rest}")) {
-                command_line().try_get_matches_from(line.split(' ')).expect(&line);
+                command_line(|_| true).try_get_matches_from(line.split(' ')).expect(&line);
             }
         }
     }

@@ -6,7 +6,6 @@
 use std::{
     any::TypeId,
     collections::BTreeMap,
-    env,
     ffi::OsString,
     io,
     path::{Path, PathBuf},
@@ -57,8 +56,7 @@ impl Given {
 }
 
 /// Returns the program's command line with all secrets read, after hiding those that it showed.
-pub(super) fn arguments(tree: &Command) -> anyhow::Result<Vec<OsString>> {
-    let mut words = Vec::from_iter(env::args_os());
+pub(super) fn arguments(tree: &Command, mut words: Vec<OsString>) -> anyhow::Result<Vec<OsString>> {
     let secrets = find(tree, &words);
     if secrets.values().any(|secret| secret.source().is_none())
         && let Err(error) = hide(words.clone(), &secrets)
@@ -154,7 +152,7 @@ mod tests {
         ];
         for (line, places) in cases {
             let words = ["aether"].into_iter().chain(line.split(' ')).map(OsString::from);
-            let found = find(&command_line(), &Vec::from_iter(words));
+            let found = find(&command_line(|_| true), &Vec::from_iter(words));
             assert_eq!(Vec::from_iter(found.into_keys()), places, "{line}");
         }
     }

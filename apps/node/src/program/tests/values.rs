@@ -73,7 +73,7 @@ fn check_argument(arg: &Arg, names: &[String]) -> Result<(), String> {
 
 #[test]
 fn every_argument_takes_the_spellings_of_its_kind() {
-    let root = command_line();
+    let root = command_line(|_| true);
     let mut faults = Vec::new();
     for (path, command) in walk(&root, &[]) {
         for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values()) {
@@ -97,7 +97,7 @@ fn every_argument_takes_the_spellings_of_its_kind() {
 fn every_argument_that_may_be_a_secret_is_hidden() {
     // The help of these only mentions a secret.
     let harmless = ["access", "allow", "api-auth", "app", "expires", "of", "term", "what"];
-    let root = command_line();
+    let root = command_line(|_| true);
     let mut shown = Vec::new();
     for (path, command) in walk(&root, &[]) {
         for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values()) {
@@ -174,7 +174,7 @@ fn every_command_is_tried_with_nothing_to_change() {
             }
         })
     };
-    let root = command_line();
+    let root = command_line(|_| true);
     let leaves = walk(&root, &[]).into_iter().filter(|(_, command)| !command.has_subcommands());
     let missing: Vec<_> =
         leaves.map(|(path, _)| path.join(" ")).filter(|name| !is_covered(name)).collect();
