@@ -1,6 +1,5 @@
 //! Chains of several validators.
 
-use aether_consensus::Options;
 use aether_evm::{
     Chain, ChainOptions, Retention, Rpc, U256,
     proofs::{Fact, Subject},
