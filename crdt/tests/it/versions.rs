@@ -4,7 +4,7 @@ use std::{io::Seek as _, time::Duration};
 
 use aether_crdt::{
     ChangeError, ContentsEvent, ContentsWatch, Document, DocumentError, Role, Space, Spaces,
-    document::{Edit, Hydrate, Kind, ObjId, Reconcile, Template, Text},
+    document::{Hydrate, Kind, ObjId, Reconcile, Template, Text},
 };
 use aether_mesh::Node;
 use tokio::time::timeout;
@@ -149,7 +149,7 @@ async fn another_template_is_an_error_or_a_warning() {
 }
 
 #[tokio::test]
-async fn a_list_that_a_changed_default_hides_is_reported_until_it_is_put_again() {
+async fn lists_whose_defaults_differ_are_joined() {
     let laptop = Device::new().await;
     let phone = laptop.pair().await;
     laptop.tag("home").await;
@@ -158,13 +158,32 @@ async fn a_list_that_a_changed_default_hides_is_reported_until_it_is_put_again()
     push(&diary, "tax").await.unwrap();
     diary.durable().await.unwrap();
     laptop.pull(&phone).await;
+    until("both tags", async || {
+        let tags = laptop.diary().read::<Note>().await.unwrap().tags;
+        ["home", "tax"].iter().all(|tag| tags.iter().any(|shown| shown == tag))
+    })
+    .await;
+    assert_eq!(laptop.space.warnings().await.unwrap().concat(), "");
+}
+
+#[tokio::test]
+async fn an_edit_of_a_replaced_list_is_reported_until_it_is_discarded() {
+    let laptop = Device::new().await;
+    laptop.tag("home").await;
+    let phone = laptop.pair().await;
+    phone.tag("tax").await;
+    let diary = laptop.diary();
+    diary.change(|edit| edit.put_object(ObjId::Root, "tags", Kind::List)).await.unwrap();
+    laptop.pull(&phone).await;
     let warnings = async || {
-        laptop.diary().read::<Note>().await.unwrap();
+        diary.read::<Note>().await.unwrap();
         laptop.space.warnings().await.unwrap().concat()
     };
-    until("the warning", async || warnings().await.contains("\"tags\"")).await;
-    let put = |edit: &mut Edit<'_>| edit.put_object(ObjId::Root, "tags", Kind::List);
-    laptop.diary().change(put).await.unwrap();
+    until("the warning", async || warnings().await.contains("tags")).await;
+
+    let [hidden] = <[_; 1]>::try_from(diary.hidden_edits::<Note>().await.unwrap()).unwrap();
+    assert!(hidden.to_string().contains("tax"), "{hidden}");
+    diary.change(move |edit| edit.discard(&hidden)).await.unwrap();
     assert_eq!(warnings().await, "");
 }
 

@@ -71,7 +71,7 @@ impl World {
         let roots = data.path().join("roots");
         fs::write(&roots, certificate("root.example", 2000).cert.pem()).unwrap();
         let mut options = HostOptions::new(ANY_PORT);
-        options.redirect = Some(ANY_PORT);
+        options.redirect = (!sites.domains.is_empty()).then_some(ANY_PORT);
         options.acme.directory = Some(directory);
         options.acme.roots = Some(roots);
         options.acme.folder = Some(data.path().to_owned());
