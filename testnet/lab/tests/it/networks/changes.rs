@@ -42,7 +42,8 @@ fn two_homes_go_on_talking_when_their_networks_change() {
     let mut writer = ann.command(&["topic", "publish", "news", "--wait", "1"]);
     let mut writer = writer.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut count = 0;
-    // Publishes for so many seconds, and if there is a path, until new lines arrive too.
+    // Publishes for so many seconds, and if there is a path, until new lines arrive too. Returns
+    // the number of all lines.
     let mut talk = |seconds: usize, has_path: bool| {
         let end = Instant::now() + Duration::from_secs(seconds as u64);
         let earlier = count;
@@ -51,6 +52,7 @@ fn two_homes_go_on_talking_when_their_networks_change() {
             count += 1;
             (Instant::now() >= end && (!has_path || reader.so_far().len() > earlier)).then_some(())
         });
+        count
     };
     let begun = Instant::now();
     let mut paths = Vec::new();
@@ -58,7 +60,9 @@ fn two_homes_go_on_talking_when_their_networks_change() {
         talk(2, true);
         world.move_home(&hosts[0]).unwrap();
         paths.push(Instant::now());
-        talk(full(23, 0), true);
+        let sent = talk(full(23, 0), true);
+        // A gap is given up if a cut interrupts its repair for five seconds.
+        until("the repair", || (reader.so_far().len() >= sent).then_some(()));
         world.cut(&hosts[1]).unwrap();
         talk(5, false);
         world.heal(&hosts[1]).unwrap();
