@@ -23,7 +23,7 @@ use aether_mesh::{Node, PeerId, Preset};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::{Mode, Space, Spaces};
+use crate::{log::proto::space::Mode, replication::Space, spaces::Spaces};
 
 /// The longest wait for a step. It is generous, since tests run on busy machines.
 const TIMEOUT: Duration = Duration::from_secs(60);

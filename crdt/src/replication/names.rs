@@ -2,15 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     sync::{Arc, Mutex},
 };
 
 use super::unlisted::UnlistedTemplates;
 use super::{Problem, ProblemKind};
-use crate::{
-    documents::proto::hidden::HiddenEdit,
-    log::proto::{directory::Record, entry::Collection},
-};
+use crate::log::proto::{directory::Record, entry::Collection};
 
 /// Maximum number of names that a space warns about.
 const MAX_CLASHES: usize = 16;
@@ -46,7 +44,7 @@ impl DocumentNames {
     }
 
     /// Records the edits that were hidden when a document was last read.
-    pub(crate) fn set_hidden(&mut self, name: &str, hidden: &[HiddenEdit]) {
+    pub(crate) fn set_hidden(&mut self, name: &str, hidden: &[impl Display]) {
         let Some(first) = hidden.first() else { return drop(self.hidden.remove(name)) };
         let is_known = self.hidden.contains_key(name);
         if !is_known && self.hidden.len() >= MAX_CLASHES {
@@ -67,7 +65,7 @@ impl DocumentNames {
     }
 }
 
-fn hidden_warning(name: &str, first: &HiddenEdit, count: usize) -> String {
+fn hidden_warning(name: &str, first: &impl Display, count: usize) -> String {
     let more = if count > 1 { format!(", and {} more", count - 1) } else { String::new() };
     format!(
         "a merge hides an edit of the document {name:?}: {first}{more}; read all with \
