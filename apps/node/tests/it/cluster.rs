@@ -10,12 +10,12 @@ use std::{
 
 use aether_core::SecretKey;
 use aether_ledger::Signers;
-use aether_node_api::{client::ApiFile, replication::ReplicationState};
+use aether_node_api::replication::ReplicationState;
 use aether_node_frame::settings::{Section as _, cluster::ClusterSettings};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Node, aether, data, failure, output, stderr, stdout, until};
+use crate::support::{Node, aether, failure, output, stderr, stdout, until};
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -57,7 +57,6 @@ impl Cluster {
     async fn start(&mut self, at: usize, keeps_disk: bool) {
         let kept = self.nodes[at].take().map(|node| node.home).filter(|_| keeps_disk);
         let home = kept.unwrap_or_else(|| TempDir::new().expect("there is room"));
-        let _ = fs::remove_file(ApiFile::path(&data(home.path())));
         fs::write(home.path().join("all.toml"), settings(&NAMES)).expect("there is room");
         let mut flags = ["--config", "all.toml", "--name", NAMES[at]].map(str::to_owned).to_vec();
         for other in self.nodes.iter().flatten() {

@@ -174,8 +174,10 @@ impl Node {
     pub(crate) async fn start_unnamed(mut command: Command, home: TempDir, flags: &[&str]) -> Self {
         command.args(["run", "--preset", "local", "--api", "127.0.0.1:0"]);
         command.args(flags).stderr(Stdio::piped());
-        let mut program = Running::start(&mut command);
         let data = data(home.path());
+        // A node that was killed has left its address behind.
+        let _ = std::fs::remove_file(ApiFile::path(&data));
+        let mut program = Running::start(&mut command);
         let file = soon("the API", async {
             loop {
                 if let Ok(Some(file)) = ApiFile::read(&data) {
